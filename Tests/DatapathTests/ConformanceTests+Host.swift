@@ -18,7 +18,7 @@ extension ConformanceTests {
     @Test(arguments: Engines.all)
     func `a port whose interface was replaced is found without any news of it`(_ kind: DatapathKind) throws {
         try Bench.run(kind) { bench in
-            #expect(bench.datapath.repair(linksChanged: true).isEmpty)
+            #expect(bench.datapath.repair(linksChanged: true).needsNoSetup)
             let route = try RouteNetlink()
             let here = Descriptor(
                 try SystemError.check(open("/proc/thread-self/ns/net", O_RDONLY), "open the namespace"))
@@ -29,7 +29,7 @@ extension ConformanceTests {
             #expect(damage.reports == [])
             try bench.datapath.removePort(bench.numbers[0])
             _ = try bench.datapath.addPort(.interface("p0"))
-            #expect(bench.datapath.repair(linksChanged: true).isEmpty)
+            #expect(bench.datapath.repair(linksChanged: true).needsNoSetup)
             #expect(try carries(bench, from: bench.numbers[1], to: bench.numbers[2]))
         }
     }
@@ -103,7 +103,7 @@ extension ConformanceTests {
             let numbers = try (0..<3).map { try bench.datapath.addPort(.interface("p\($0)")) }
             #expect(Set(numbers).isDisjoint(with: bench.numbers))
             #expect(try carries(bench, from: numbers[1], to: numbers[2]))
-            #expect(bench.datapath.repair(linksChanged: true).isEmpty)
+            #expect(bench.datapath.repair(linksChanged: true).needsNoSetup)
         }
     }
 }
