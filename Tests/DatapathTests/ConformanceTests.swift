@@ -55,7 +55,15 @@ func wait(_ what: String, _ isSo: () throws -> Bool) throws {
             short[14] = 0x43
             let options: [UInt8] =
                 [60, 0, 0, 0, 0, 0, 0, 0] + [17, 0, 0, 0, 0, 0, 0, 0] + [0, 1, 0, 2, 0, 8, 0, 0]
+            func fragment6(_ offsetAndMore: UInt8) -> [UInt8] {
+                Frame.ip(
+                    etherSource: a, etherDestination: b, source: ip("fd00::1"), destination: ip("fd00::2"),
+                    ipProtocol: IPProtocol.fragment,
+                    payload: [17, 0, 0, offsetAndMore, 0, 0, 0, 1, 0, 1, 0, 2, 0, 16, 0, 0])
+            }
             let frames: [(String, [UInt8])] = [
+                ("first IPv6 fragment", fragment6(1)), ("later IPv6 fragment", fragment6(8)),
+                ("RARP", Frame.reverseARP(for: a)),
                 ("UDP", udp()), ("UDP over IPv6", udp("fd00::2", source: "fd00::1")),
                 (
                     "TCP",
@@ -107,6 +115,8 @@ func wait(_ what: String, _ isSo: () throws -> Bool) throws {
                 let upcall = try bench.upcall(name)
                 var expected = parse(frame)
                 expected.inPort = bench.numbers[0].value
+                // The only difference: the kernel names the fragment header here. The simulator reads the protocol from the packet.
+                if kind == .kernel, name == "later IPv6 fragment" { expected.ipProtocol = IPProtocol.fragment }
                 let difference = (0..<FlowKey.wordCount).filter { upcall.key.words[$0] != expected.words[$0] }.map {
                     "word \($0): \(String(upcall.key.words[$0], radix: 16)), parsed \(String(expected.words[$0], radix: 16))"
                 }
@@ -152,6 +162,33 @@ func wait(_ what: String, _ isSo: () throws -> Bool) throws {
             #expect(try bench.receive(from: 1) == udp("10.1.200.1"))
             try bench.send(udp("10.2.0.1"), into: 0)
             #expect(try bench.upcall().key.ipDestination == ip("10.2.0.1"))
+        }
+    }
+
+    @Test(arguments: Engines.all)
+    func `flows carry frames of any type behind any tags, whether they match the type or not`(_ kind: DatapathKind)
+        throws
+    {
+        try Bench.run(kind) { bench in
+            // Beginnings that the kernel parses: RARP, MPLS twice, NSH. Then LLDP, and a length.
+            let starts: [UInt16: [UInt8]] = [
+                0x8035: [0, 1, 8, 0, 6, 4, 0, 3], 0x8847: [0, 1, 1, 64], 0x8848: [0, 1, 1, 64],
+                0x894f: [0x0f, 0xc6, 1, 3], 0x88cc: [], 46: [],
+            ]
+            for (type, start) in starts {
+                let plain = Frame.ethernet(from: a, to: b, type: type, payload: start + repeatElement(1, count: 46))
+                let tagged = Frame.tagged(plain, vlan: 6)
+                for (tags, frame) in [plain, tagged, Frame.tagged(tagged, vlan: 5, tpid: 0x88a8)].enumerated() {
+                    for field in [FlowField.etherType, .etherSource] {
+                        let flow = flow(frame, at: bench.numbers[0], [field], [.output(bench.numbers[1])])
+                        bench.install(flow)
+                        try bench.send(frame, into: 0)
+                        #expect(try bench.receive(from: 1, "type \(type), \(tags) tags, \(field)") == frame)
+                        bench.onThread { $0.remove(flow.id) }
+                    }
+                }
+            }
+            #expect(try bench.datapath.statistics().refused == 0)
         }
     }
 

@@ -31,6 +31,14 @@ enum OVS {
         static let sctp: UInt16 = 17
         static let tcpFlags: UInt16 = 18
         static let recirculation: UInt16 = 20
+        static let mpls: UInt16 = 21
+        static let nsh: UInt16 = 28
+    }
+    /// EtherTypes whose headers only the kernel parses.
+    enum OpaqueType {
+        static let mpls: UInt16 = 0x8847
+        static let mplsMulticast: UInt16 = 0x8848
+        static let nsh: UInt16 = 0x894f
     }
     enum Tunnel {
         static let id: UInt16 = 0
@@ -60,7 +68,7 @@ enum KeyCodec {
         _ fields: FlowKey, shape: FlowKey, isMask: Bool, isTunnel: Bool, into out: inout MessageBuffer
     ) {
         // The kernel ignores mask attributes that are all zeros. If it ignored ENCAP, because no inner field must match, it would
-        // reject the VLAN. So the ingress port, which is never zero in a mask, goes into ENCAP.
+        // reject the VLAN. So the ingress port, which is never zero in a mask, goes into the innermost ENCAP.
         let portGoesInside = isMask && shape.hasVLAN && fields.etherType == 0
         if !portGoesInside { out.attribute(OVS.Key.inPort, fields.inPort) }
         if isTunnel || shape.hasTunnel { encodeTunnel(fields, isMask: isMask, into: &out) }
@@ -71,17 +79,16 @@ enum KeyCodec {
             out.attribute(OVS.Key.etherType, (isMask ? UInt16.max : shape.vlanTPID).bigEndian)
             out.attribute(OVS.Key.vlan, (isMask ? fields.vlanTCI | 0x1000 : fields.vlanTCI).bigEndian)
             let nest = out.beginNest(OVS.Key.encap)
-            if portGoesInside { out.attribute(OVS.Key.inPort, fields.inPort) }
+            var inner: Int?
             if shape.innerVLANTCI & 0x1000 != 0 {
                 out.attribute(OVS.Key.etherType, (isMask ? UInt16.max : shape.innerVLANTPID).bigEndian)
                 out.attribute(
                     OVS.Key.vlan, (isMask ? fields.innerVLANTCI | 0x1000 : fields.innerVLANTCI).bigEndian)
-                let inner = out.beginNest(OVS.Key.encap)
-                encodeNetwork(fields, shape: shape, isMask: isMask, into: &out)
-                out.endNest(inner)
-            } else {
-                encodeNetwork(fields, shape: shape, isMask: isMask, into: &out)
+                inner = out.beginNest(OVS.Key.encap)
             }
+            if portGoesInside { out.attribute(OVS.Key.inPort, fields.inPort) }
+            encodeNetwork(fields, shape: shape, isMask: isMask, into: &out)
+            if let inner { out.endNest(inner) }
             out.endNest(nest)
         } else {
             encodeNetwork(fields, shape: shape, isMask: isMask, into: &out)
@@ -154,6 +161,11 @@ enum KeyCodec {
                 }
             }
             bytes.withUnsafeBytes { out.attribute(OVS.Key.arp, bytes: $0) }
+        // No flow matches fields of these headers, but the kernel refuses a key without their attribute (`match_validate`).
+        case EtherType.reverseARP where !isMask: out.attribute(OVS.Key.arp, (UInt64(0), UInt64(0), UInt64(0)))
+        case OVS.OpaqueType.mpls where !isMask, OVS.OpaqueType.mplsMulticast where !isMask:
+            out.attribute(OVS.Key.mpls, UInt32(0))
+        case OVS.OpaqueType.nsh where !isMask: out.flag(OVS.Key.nsh)
         default: break
         }
     }
@@ -254,7 +266,7 @@ enum KeyCodec {
             key.ipTOS = value[37]
             key.ipTTL = value[38]
             key.ipFragment = value[39]
-        case OVS.Key.arp where value.count >= 22:
+        case OVS.Key.arp where value.count >= 22 && key.etherType == EtherType.arp:
             key.words[11] = UInt64(load32(value, 0)) << 32
             key.words[13] = UInt64(load32(value, 4)) << 32
             let operation = load16(value, 8)
