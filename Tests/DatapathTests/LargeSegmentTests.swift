@@ -226,6 +226,16 @@ import Wire
         #expect(segments.flatMap { $0[(50 + inner.header)...] } == inner.payload)
     }
 
+    @Test(arguments: [0, 1, 31, 32, 33, 1398, 65_535])
+    func `a long sum equals a plain one, whatever carries`(count: Int) {
+        let mixed = (0..<count).map { UInt8(truncatingIfNeeded: $0 * $0 / 7) }
+        for bytes in [mixed, [UInt8](repeating: 0xff, count: count)] {
+            var sum = InternetChecksum()
+            bytes.withUnsafeBytes { sum.add(long: $0) }
+            #expect(sum.value == bytes.withUnsafeBytes { InternetChecksum.of($0) })
+        }
+    }
+
     @Test func `SCTP has its own sum`() {
         // Port 1 to 2, tag 3, and a chunk; the sum was worked out bit by bit.
         var packet: [UInt8] = [0, 1, 0, 2, 0, 0, 0, 3, 0, 0, 0, 0, 10, 0, 0, 4]

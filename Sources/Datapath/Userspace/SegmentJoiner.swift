@@ -197,7 +197,7 @@ struct SegmentJoiner {
 
     private func hasChecksum(_ frame: TunneledFrame, _ segment: Segment) -> Bool {
         var sum = pseudoHeader(frame, segment)
-        sum.add(UnsafeRawBufferPointer(rebasing: frame.bytes[segment.transport...]))
+        sum.add(long: UnsafeRawBufferPointer(rebasing: frame.bytes[segment.transport...]))
         return sum.folded == 0xffff
     }
 }
