@@ -26,7 +26,11 @@ let small =
 let alone: [LinkerSetting] = [
     .unsafeFlags(
         ["-static-stdlib", "-lCoreFoundation", "-l_FoundationICU", "-l_FoundationCShims", "-l_FoundationCollections"],
-        .when(configuration: .release))
+        .when(configuration: .release)),
+    // Relocations and exported symbols stay in a node's memory: 3 MB, unless packed (which gold can't do) and left out.
+    .unsafeFlags(
+        ["-use-ld=lld", "-Xlinker", "-zpack-relative-relocs", "-Xlinker", "--no-export-dynamic"],
+        .when(configuration: .release)),
 ]
 
 /// A room of the floor plan.
