@@ -43,8 +43,9 @@ package enum StateLimits {
     package static let routeLifetimeNanoseconds: UInt64 = 3_600_000_000_000
     /// Neighbors that are marked unreachable.
     package static let unreachableEntries = 16_384
-    /// Time before its expiry when a learned entry in use is confirmed.
-    package static let confirmNanoseconds: UInt64 = 15_000_000_000
+    /// Time before its expiry when a learned entry in use is confirmed. A neighbor is probed 22 s after its last answer, or 27 s
+    /// if another host learned it: such entries are kept an eighth longer.
+    package static let confirmNanoseconds: UInt64 = 18_000_000_000
     /// Known connections.
     package static let connections = 1_048_576
     /// Places of the connection table that one round of expiry checks. Twenty rounds cover the whole table.
