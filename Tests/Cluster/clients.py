@@ -78,7 +78,7 @@ def queries(c):
     c.ask("n1", "apply", manifest(c, "tenants: { acme: { bridges: { web: { ports: { a: { address: 10.0.1.9/24 } } } } } }"))
     query = urllib.parse.urlencode({"port": "acme/web/a", "packet": "icmp to 10.0.1.1"})
     status, _, text = curl(c, f"/v1/node/trace?{query}")
-    check("a space may be written as +", "+" in query and "acme/web/a" in text and "no kind of packet" not in text)
+    check("a space may be written as +", "+" in query and "acme/web/a" in text and "kind of packet" not in text)
     status, _, text = curl(c, "/v1/ports?tenant=%61cme")
     check("a letter may be written as %61", status == 200 and "acme/web/a" in text)
 

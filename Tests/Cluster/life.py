@@ -2,6 +2,7 @@
 """The life of a cluster of real nodes, from its founding to its recovery; and what it does with strangers.   life.py BINARY"""
 import json
 import os
+import select
 import shutil
 import socket
 import ssl
@@ -94,9 +95,13 @@ def changing(c):
     check("a change for another revision is a conflict", status == 409)
     watch = subprocess.Popen([c.binary, "watch", "--socket", c.socket("n3"), "-o", "json"], stdout=subprocess.PIPE, text=True)
     try:
-        time.sleep(0.3)
-        put(c, "n1", "seen")
-        check("watch tells what changes", '"t/seen"' in watch.stdout.readline())
+        # The watch begins at some time, and tells nothing of earlier changes.
+        for number in range(60):
+            put(c, "n1", f"seen{number}")
+            if select.select([watch.stdout], [], [], 0.3)[0]:
+                break
+        watch.terminate()
+        check("watch tells what changes", '"t/seen' in watch.stdout.readline())
     finally:
         watch.kill()
         watch.wait()
@@ -245,7 +250,7 @@ def impostors(c):
     other.ports["x1"] = c.ports["n4"]
     c.kill("n4")
     other.found("x1")
-    says(c, c.leader(), "is not taken")
+    says(c, c.leader(), "is not accepted")
     check("a node of another cluster at a known address is not taken for ours")
     other.stop()
     # A disk that is older than what the others know: as after a copy, or a restored image.
@@ -359,7 +364,7 @@ def recovering(c):
     check("one survivor is a cluster again, with all that was drawn", "bridge web" in c.ask("n3", "topology"))
     check("and changes it", put(c, "n3", "recovered") in (200, 201))
     c.start("n2", wait=False)
-    says(c, "n2", "is not taken")
+    says(c, "n2", "is not accepted")
     check("a node of the old cluster is refused")
     c.kill("n2")
     shutil.rmtree(c.data("n2"))

@@ -68,6 +68,8 @@ print("ready", flush=True)
 server.serve_forever()
 PY
 up
+# Linux refuses one datagram a second, after the first six. Checks come more often, and would take the silence for health.
+at shop/web/www3 sysctl -qw net.ipv4.icmp_ratemask=0
 declare -A servers
 serve() {
     rm -f "$work/www$1"

@@ -57,7 +57,7 @@ if command == "serve":          # It begins with a long datagram that nobody ask
 elif command == "long": assert all(ask(address) == 4000 for _ in range(5))
 elif command == "refused": assert all(ask(address) == "refused" for _ in range(40))
 elif command == "connect":
-    for _ in range(8): socket.create_connection((address, 7), 3, ("198.51.100.1", 0))
+    for _ in range(8): socket.create_connection((address, 7), 10, ("198.51.100.1", 0))
 PY
 up
 talk() { at "$1" python3 "$work/talk.py" "${@:2}"; }
@@ -93,7 +93,7 @@ quietly talk t/a/guarded long 10.0.1.11 || fail "long answers are lost after a l
 at t/a/mute sysctl -qw net.ipv4.icmp_ratemask=0
 quietly talk t/a/vm refused 10.0.1.13 || fail "an error about a question is dropped"
 
-# Both next hops have the client's address, so an answer by the wrong one is reset.
+# Both next hops have the client's address, so an answer by the wrong one is reset. A SYN is repeated if its answer outran the news.
 for hop in left right; do at t/b/$hop ip addr add 198.51.100.1/32 dev lo; done
 for hop in left right; do quietly talk t/b/$hop connect 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
 
