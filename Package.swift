@@ -147,7 +147,7 @@ let package = Package(
             ], small),
 
         // ... and a whole cluster on one host.
-        room("Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Linux", "Netlink", "CLinux"], small),
+        room("Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink", "CLinux"], small),
 
         // Floor 9: what asks nodes, and prints their answers.
         room(

@@ -15,38 +15,38 @@ struct NamespaceRoutes {
         /// Whether the daemon reports the cost apart from the kernel's route, and may change it alone.
         var isPricedApart = false
     }
-    private struct Ways: Equatable {
+    private struct NextHops: Equatable {
         var cost: UInt32
         var gateways: Set<IPAddress>
         var isPricedApart: Bool
     }
 
-    private var routes: [Prefix: [UInt32: Ways]] = [:]
+    private var routes: [Prefix: [UInt32: NextHops]] = [:]
     /// Destinations that may have changed since the last ``takeChanges()``.
     private var changed: Set<Prefix> = []
     var count: Int { routes.count }
 
     /// Adds a route, or replaces the one with the same metric.
     mutating func add(_ route: Message) {
-        let ways = Ways(
+        let hops = NextHops(
             cost: route.cost, gateways: Set(route.gateways), isPricedApart: route.isPricedApart)
-        if routes[route.prefix]?[route.metric] == ways { return }
-        routes[route.prefix, default: [:]][route.metric] = ways
+        if routes[route.prefix]?[route.metric] == hops { return }
+        routes[route.prefix, default: [:]][route.metric] = hops
         changed.insert(route.prefix)
     }
 
     /// Removes a route, or some of its next hops.
     mutating func remove(_ route: Message) {
-        guard var ways = routes[route.prefix]?[route.metric] else { return }
-        ways.gateways.subtract(route.gateways)
-        routes[route.prefix]?[route.metric] = ways.gateways.isEmpty || route.gateways.isEmpty ? nil : ways
+        guard var hops = routes[route.prefix]?[route.metric] else { return }
+        hops.gateways.subtract(route.gateways)
+        routes[route.prefix]?[route.metric] = hops.gateways.isEmpty || route.gateways.isEmpty ? nil : hops
         if routes[route.prefix]?.isEmpty == true { routes[route.prefix] = nil }
         changed.insert(route.prefix)
     }
 
     /// Changes the cost of those routes to a destination whose cost is reported apart.
     mutating func set(cost: UInt32, of prefix: Prefix) {
-        for (metric, ways) in routes[prefix] ?? [:] where ways.isPricedApart && ways.cost != cost {
+        for (metric, hops) in routes[prefix] ?? [:] where hops.isPricedApart && hops.cost != cost {
             routes[prefix]?[metric]?.cost = cost
             changed.insert(prefix)
         }
@@ -59,11 +59,11 @@ struct NamespaceRoutes {
         for route in all {
             routes[route.prefix, default: [:]][
                 route.metric,
-                default: Ways(cost: route.cost, gateways: [], isPricedApart: route.isPricedApart)
+                default: NextHops(cost: route.cost, gateways: [], isPricedApart: route.isPricedApart)
             ]
             .gateways.formUnion(route.gateways)
         }
-        for (prefix, ways) in routes where before[prefix] != ways { changed.insert(prefix) }
+        for (prefix, hops) in routes where before[prefix] != hops { changed.insert(prefix) }
         for prefix in before.keys where routes[prefix] == nil { changed.insert(prefix) }
     }
 

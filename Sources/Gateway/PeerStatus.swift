@@ -7,7 +7,7 @@ package struct PeerStatus: Sendable, Equatable {
     package var address: String
     package var system: UInt32
     /// `established`, or the last state reached: `idle`, `connect`, `active`, `opensent`, `openconfirm`. `down` if the session is disabled.
-    package var state: String
+    package var state = "down"
     /// Start of this state, seconds of the Unix epoch; `nil` if unknown.
     package var since: Int64?
     /// Number of routes that the peer sends.
@@ -22,10 +22,10 @@ package struct PeerStatus: Sendable, Equatable {
     package var liveness: String?
 
     /// Status of a peer before the daemon is queried.
-    package init(_ peer: BGPPeer, state: String = "down") {
+    package init(_ peer: BGPPeer, problem: String? = nil) {
         address = peer.address.description
         system = peer.system
-        self.state = state
+        self.problem = problem
     }
 }
 

@@ -74,6 +74,16 @@ func daemonName(of peer: BGPPeer) -> String {
     "peer_" + String(peer.address.description.map { $0.isHexDigit ? $0 : "_" })
 }
 
+extension AddressFamily {
+    /// The family's name in the languages of routing daemons.
+    package var keyword: String { "ipv\(rawValue)" }
+}
+
+extension [String] {
+    /// Text of a file with these lines.
+    package var fileText: String { joined(separator: "\n") + "\n" }
+}
+
 extension UplinkPlan {
     /// Makes the kind of daemon that the uplink names.
     ///

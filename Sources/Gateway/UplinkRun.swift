@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Glibc
 import Linux
 import Netlink
 import Simulation
@@ -13,10 +12,10 @@ import Wire
 /// reported as stale, and hosts use them only without an alternative. After ten seconds those not learned again are withdrawn.
 struct UplinkRun {
     /// Desired state.
-    struct Orders {
+    struct Orders: Equatable {
         var plan: UplinkPlan
-        var announced: Set<Prefix>
-        var hasCarrier: Bool
+        var announced: Set<Prefix> = []
+        var hasCarrier = true
         var mtu: UInt32?
     }
 
@@ -27,13 +26,12 @@ struct UplinkRun {
     private let say: @Sendable (String) -> Void
 
     private var namespace: DaemonNamespace?
-    private var log: Descriptor?
+    private var log: DaemonLog?
     private var daemon: any RoutingDaemon
     private let shutdownRelay: GracefulShutdownRelay
-    var isRunning: Bool { daemon.isRunning }
-    private(set) var routes = NamespaceRoutes()
-    private(set) var failures = 0
-    var problem: String?
+    private var supervisor = DaemonSupervisor(pauseMilliseconds: 100...10_000)
+    private var routes = NamespaceRoutes()
+    private var problem: String?
     private var announced: Set<Prefix> = []
     private var hasCarrier = true
     private var mtu: UInt32?
@@ -42,27 +40,20 @@ struct UplinkRun {
     /// Earliest time to configure the daemon.
     private var configures: UInt64 = 0
     private var isRecovering = false
-    private var began: UInt64 = 0
-    private var pause = UplinkRun.pauses.lowerBound
-    private var due: UInt64 = 0
     /// Expiry of the routes that an ended daemon left in the namespace; `nil` while the daemon is well.
     private var leftRoutesExpiry: UInt64?
     private var lookAgain: UInt64 = 0
     /// Time of the next full report, see ``reportAllIfDue()``.
     private var nextFullReport: UInt64
 
-    /// First and longest pause before the daemon is started again, nanoseconds.
-    static let pauses: ClosedRange<UInt64> = 100_000_000...10_000_000_000
-    /// Running time after which the pause is reset, nanoseconds.
-    private static let wellAfter: UInt64 = 5_000_000_000
+    /// Pause before a namespace that failed is replaced, nanoseconds.
+    private static let namespacePause: UInt64 = 2_500_000_000
     /// Time that the routes of an ended daemon stay, nanoseconds.
     private static let grace: UInt64 = 10_000_000_000
     /// Interval between full reports, nanoseconds. Other hosts expire routes that aren't renewed.
     private static let renewal: UInt64 = 300_000_000_000
     /// Pause before a busy daemon is configured or queried again, nanoseconds.
     private static let again: UInt64 = 200_000_000
-    /// Size at which the log is emptied, bytes.
-    private static let longestLog = 4 << 20
 
     init(
         _ plan: UplinkPlan, files: String, relaysShutdown: Bool, known: @escaping UplinkDaemon.Known,
@@ -81,10 +72,33 @@ struct UplinkRun {
 
     // MARK: - Lives
 
-    mutating func begin(_ plan: UplinkPlan) throws {
-        let number = Glibc.open(files + ".log", O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0o600)
-        if number < 0 { throw SystemError(errno, "open \(files).log") }
-        log = Descriptor(number)
+    /// Carries out the thread's orders until it is closed.
+    mutating func serve(_ thread: DaemonThread<Orders>) {
+        while !thread.isClosed {
+            do {
+                try begin(thread.orders.plan)
+                while !thread.isClosed {
+                    try step(thread.orders)
+                    thread.publish(status)
+                    wait(thread.waker)
+                }
+            } catch {
+                problem = "\(error)"
+                reportAllIfDue()
+            }
+            end()
+            thread.publish(status)
+            if !thread.isClosed { thread.waker.wait(until: monotonicNanoseconds() + Self.namespacePause) }
+        }
+        daemon.removeFiles()
+    }
+
+    private var status: DaemonStatus {
+        DaemonStatus(isRunning: daemon.isRunning, failures: supervisor.failures, problem: problem, routes: routes.count)
+    }
+
+    private mutating func begin(_ plan: UplinkPlan) throws {
+        log = try DaemonLog(files: files)
         // Neighbors don't report routes that they withdrew since the earlier daemon ended, so mark its routes as stale.
         let left = known()
         let staleRoutes = left.map { ($0.key, $0.value.stale) }
@@ -96,21 +110,20 @@ struct UplinkRun {
         routes = NamespaceRoutes()
         // Keep the stale routes until the new daemon had time to learn them again.
         nextFullReport = min(nextFullReport, monotonicNanoseconds() + Self.grace)
-        (lookAgain, configures, due) = (0, 0, 0)
+        (lookAgain, configures) = (0, 0)
         // If an earlier daemon had routes, ask neighbors to keep those learned from it (graceful restart).
         isRecovering = !left.isEmpty
     }
 
-    mutating func end() {
+    private mutating func end() {
         if daemon.isRunning { shutdownRelay.carry { daemon.stop() } }
+        supervisor.stopped(now: monotonicNanoseconds())
         namespace?.close()
         namespace = nil
         routes = NamespaceRoutes()
     }
 
-    func removeFiles() { daemon.removeFiles() }
-
-    mutating func step(_ orders: Orders) throws {
+    private mutating func step(_ orders: Orders) throws {
         guard let namespace else { return }
         var now = monotonicNanoseconds()
         if let status = daemon.ended() { died(status, now) }
@@ -123,17 +136,17 @@ struct UplinkRun {
             hasCarrier = orders.hasCarrier
             say("uplink \(path) has \(hasCarrier ? "a carrier again" : "no carrier")")
         }
-        try tellAnnounced(orders.announced, namespace)
+        try announce(orders.announced, namespace)
         if configured != orders.plan, now >= configures { try configure(orders.plan, now) }
         now = monotonicNanoseconds()
-        if !daemon.isRunning, configured != nil, now >= due {
+        if !daemon.isRunning, configured != nil, supervisor.mayStart(now: now) {
             let trouble = try daemon.start(
-                in: namespace.namespace, isRecovering: isRecovering, log: log?.number ?? -1)
+                in: namespace.namespace, isRecovering: isRecovering, log: log?.descriptor.number ?? -1)
             if let trouble { problem = trouble }
             now = monotonicNanoseconds()
-            began = now
+            supervisor.started(now: now)
         }
-        if daemon.isRunning, now - began > Self.wellAfter { (pause, leftRoutesExpiry) = (Self.pauses.lowerBound, nil) }
+        if supervisor.isWell(now: now) { leftRoutesExpiry = nil }
         if let leftRoutesExpiry, now >= leftRoutesExpiry {
             // No daemon maintains the routes in the namespace: replace it.
             throw GatewayError("the daemon ends again and again: see \(files).log")
@@ -144,19 +157,17 @@ struct UplinkRun {
 
     private mutating func died(_ status: Int32, _ now: UInt64) {
         isRecovering = true
-        failures += 1
-        due = now + pause
-        pause = min(pause * 2, Self.pauses.upperBound)
+        supervisor.ended(now: now)
         leftRoutesExpiry = leftRoutesExpiry ?? now + Self.grace
         say("the routing daemon of \(path) ended with status \(status), and is started again")
     }
 
     /// Waits for new orders, changed routes, or the next deadline.
-    func wait(_ waker: Waker) {
+    private func wait(_ waker: Waker) {
         let now = monotonicNanoseconds()
         // Poll, because no event reports the end of a daemon.
         var until = min(lookAgain, nextFullReport, now + 100_000_000)
-        if !daemon.isRunning { until = min(until, max(due, now + 1_000_000)) }
+        if !daemon.isRunning { until = min(until, max(supervisor.due, now + 1_000_000)) }
         waker.wait(until: until, or: namespace?.routes.descriptor ?? -1)
     }
 
@@ -171,7 +182,7 @@ struct UplinkRun {
         configured = plan
     }
 
-    private mutating func tellAnnounced(_ wanted: Set<Prefix>, _ namespace: DaemonNamespace) throws {
+    private mutating func announce(_ wanted: Set<Prefix>, _ namespace: DaemonNamespace) throws {
         for prefix in announced.subtracting(wanted).sorted() {
             try namespace.setAnnounced(prefix, false)
             announced.remove(prefix)
@@ -198,8 +209,7 @@ struct UplinkRun {
         if isWhole {
             routes.replace(try namespace.routes.all().compactMap(message))
             lookAgain = now + Self.renewal
-            var status = stat()
-            if let log, fstat(log.number, &status) == 0, status.st_size > Self.longestLog { ftruncate(log.number, 0) }
+            log?.trim()
         } else {
             for event in events {
                 switch event {
@@ -215,7 +225,7 @@ struct UplinkRun {
     }
 
     /// Makes a full report when it is due: current routes are renewed, and all others by this uplink are withdrawn.
-    mutating func reportAllIfDue() {
+    private mutating func reportAllIfDue() {
         let now = monotonicNanoseconds()
         guard now >= nextFullReport else { return }
         nextFullReport = now + Self.renewal

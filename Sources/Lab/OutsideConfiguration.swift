@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Gateway
 import Manifest
 import Topology
 import Wire
@@ -43,10 +44,7 @@ struct OutsideConfiguration {
         var lines = birdHead(own[0].address, sources: outside.addresses.map(\.address))
         for family in [AddressFamily.ipv4, .ipv6] {
             let networks = outside.addresses.map(\.network).filter { $0.family == family }
-            if networks.isEmpty { continue }
-            lines.append("protocol static { \(family == .ipv4 ? "ipv4" : "ipv6");")
-            for network in networks { lines.append("  route \(network) blackhole;") }
-            lines.append("}")
+            lines += BirdText.routes("own", family, networks.map { "\($0) blackhole" })
         }
         for (place, name) in outside.routers.keys.sorted().enumerated() {
             for (address, near) in zip(outside.exchangeAddresses(place), own) {
@@ -68,8 +66,8 @@ struct OutsideConfiguration {
         switch router.daemon {
         case .bird:
             var lines = birdHead(identifier(name))
-            lines.append("protocol static { ipv4; route 0.0.0.0/0 blackhole; }")
-            lines.append("protocol static { ipv6; route ::/0 blackhole; }")
+            lines += BirdText.routes("anywhere", .ipv4, ["0.0.0.0/0 blackhole"])
+            lines += BirdText.routes("anywhere", .ipv6, ["::/0 blackhole"])
             for (number, (own, neighbor)) in neighbors(name, router).enumerated() {
                 lines += bird("n\(number)", own, router.system, neighbor, exports: "all")
             }
@@ -133,10 +131,10 @@ struct OutsideConfiguration {
             "protocol bfd { interface \"*\" { interval \(bfdInterval) ms; multiplier 3; }; }",
         ]
         for family in [AddressFamily.ipv4, .ipv6] {
-            let name = family == .ipv4 ? "ipv4" : "ipv6"
-            let source = sources.first { $0.family == family }.map { "krt_prefsrc = \($0); " } ?? ""
-            lines.append(
-                "filter \(name)_out { if dest = RTD_BLACKHOLE || source = RTS_DEVICE then reject; \(source)accept; }")
+            let name = family.keyword
+            let source = sources.first { $0.family == family }.map { "krt_prefsrc = \($0)" }
+            lines += BirdText.filter(
+                "\(name)_out", ["if dest = RTD_BLACKHOLE || source = RTS_DEVICE then reject", source])
             lines.append("protocol kernel { merge paths on; \(name) { import none; export filter \(name)_out; }; }")
         }
         return lines
@@ -145,47 +143,36 @@ struct OutsideConfiguration {
     private func bird(
         _ name: String, _ own: IPAddress, _ system: UInt32, _ neighbor: Neighbor, exports: String
     ) -> [String] {
-        [
-            "protocol bgp \(name) {",
-            "  local \(own) as \(system); neighbor \(neighbor.address) as \(neighbor.system); direct;",
-            "  hold time 9; connect delay time 1; connect retry time 2; error wait time 1, 5; graceful restart on;",
-            neighbor.password.map { "  password \"\($0)\";" } ?? "", neighbor.usesBFD ? "  bfd on;" : "",
-            "  \(own.family == .ipv4 ? "ipv4" : "ipv6") { import all; export \(exports); next hop self; };", "}",
+        let session = [
+            "local \(own) as \(system); neighbor \(neighbor.address) as \(neighbor.system); direct",
+            "hold time 9; connect delay time 1; connect retry time 2; error wait time 1, 5; graceful restart on",
+            neighbor.password.map { "password \"\($0)\"" }, neighbor.usesBFD ? "bfd on" : nil,
+            "\(own.family.keyword) { import all; export \(exports); next hop self; }",
         ]
+        return BirdText.block("protocol bgp \(name)", session)
     }
 
     private func birdProgram(_ lines: [String]) -> Program {
         Program(
             arguments: ["/usr/sbin/bird", "-f", "-c", "\(files)/bird.conf", "-s", "\(files)/bird.ctl"],
-            files: ["\(files)/bird.conf": lines.joined(separator: "\n") + "\n"], socket: nil, package: "bird2")
+            files: ["\(files)/bird.conf": lines.fileText], socket: nil, package: "bird2")
     }
 
     // MARK: - FRRouting
 
     private func frr(_ name: String, _ router: LabPlan.Router) -> [Program] {
-        let list = neighbors(name, router)
-        var lines = [
-            "router bgp \(router.system)", " bgp router-id \(identifier(name))", " no bgp ebgp-requires-policy",
-            " no bgp network import-check", " no bgp default ipv4-unicast", " bgp bestpath as-path multipath-relax",
-            " timers bgp 3 9",
-        ]
-        for (_, neighbor) in list {
-            lines.append(" neighbor \(neighbor.address) remote-as \(neighbor.system)")
-            lines.append(" neighbor \(neighbor.address) timers connect 2")
-            if let password = neighbor.password { lines.append(" neighbor \(neighbor.address) password \(password)") }
-            if neighbor.usesBFD { lines.append(" neighbor \(neighbor.address) bfd profile quick") }
+        var bgp = FRRRouter(router.system, identifier: identifier(name))
+        bgp.set("timers bgp 3 9")
+        for family in [FRRRouter.Family.ipv4, .ipv6] { bgp.set("maximum-paths 8", in: family) }
+        for (_, neighbor) in neighbors(name, router) {
+            let password = neighbor.password.map { "password \($0)" }
+            bgp.neighbor(
+                neighbor.address, system: neighbor.system,
+                session: ["timers connect 2", password, neighbor.usesBFD ? "bfd profile quick" : nil],
+                family: .init(neighbor.address.family),
+                routes: ["next-hop-self", neighbor.isUplink ? "default-originate" : nil])
         }
-        for family in [AddressFamily.ipv4, .ipv6] {
-            lines.append(" address-family \(family == .ipv4 ? "ipv4" : "ipv6") unicast")
-            lines.append("  maximum-paths 8")
-            for (_, neighbor) in list where neighbor.address.family == family {
-                lines.append("  neighbor \(neighbor.address) activate")
-                lines.append("  neighbor \(neighbor.address) next-hop-self")
-                if neighbor.isUplink { lines.append("  neighbor \(neighbor.address) default-originate") }
-            }
-            lines.append(" exit-address-family")
-        }
-        return Program.frr(lines, files: files, bfdInterval: bfdInterval)
+        return Program.frr(bgp.lines, files: files, bfdInterval: bfdInterval)
     }
 
     // MARK: - GoBGP
@@ -206,7 +193,7 @@ struct OutsideConfiguration {
                 "    hold-time = 9", "    keepalive-interval = 3", "    connect-retry = 2",
                 "  [neighbors.graceful-restart.config]", "    enabled = true", "    helper-only = true",
                 "    restart-time = 5", "  [[neighbors.afi-safis]]", "    [neighbors.afi-safis.config]",
-                "      afi-safi-name = \"\(neighbor.address.family == .ipv4 ? "ipv4" : "ipv6")-unicast\"",
+                "      afi-safi-name = \"\(neighbor.address.family.keyword)-unicast\"",
                 "    [neighbors.afi-safis.mp-graceful-restart.config]", "      enabled = true",
             ]
         }
@@ -235,7 +222,7 @@ struct OutsideConfiguration {
                 arguments: [
                     "/usr/bin/gobgpd", "-f", "\(files)/gobgp.toml", "--api-hosts", "unix://\(files)/gobgp.sock",
                 ],
-                files: ["\(files)/gobgp.toml": lines.joined(separator: "\n") + "\n"], socket: nil, package: "gobgpd"),
+                files: ["\(files)/gobgp.toml": lines.fileText], socket: nil, package: "gobgpd"),
             birdProgram(birdHead(IPAddress(IPv4Address(bits: 0x7f00_0002))) + listener),
         ]
     }
@@ -261,7 +248,7 @@ extension OutsideConfiguration.Program {
         return [
             program("zebra", "", socket: "\(files)/zserv.api"),
             program("bfdd", profile, ["--bfdctl", "\(files)/bfdd.sock"], socket: "\(files)/bfdd.sock"),
-            program("bgpd", lines.joined(separator: "\n") + "\n"),
+            program("bgpd", lines.fileText),
         ]
     }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Foundation
+import Gateway
 import Glibc
 import Linux
 import Manifest
@@ -153,20 +154,14 @@ struct FabricConfiguration {
 
     /// Configuration lines. All hosts of the plan are neighbors, including those that don't exist yet.
     var lines: [String] {
-        let hosts = plan.hosts.compactMap { Supervisor.number($0, topology) }.map {
-            (address: Supervisor.cable(place, $0).host, system: Supervisor.hostASBase + $0)
+        var router = FRRRouter(Supervisor.routerAS, identifier: "10.\(248 + place).0.1")
+        router.set("timers bgp 3 9")
+        router.set("maximum-paths 8", in: .ipv4)
+        for number in plan.hosts.compactMap({ Supervisor.number($0, topology) }) {
+            router.neighbor(
+                Supervisor.cable(place, number).host, system: Supervisor.hostASBase + number,
+                session: ["timers connect 2", "bfd profile quick"], family: .ipv4)
         }
-        var lines = [
-            "router bgp \(Supervisor.routerAS)", " bgp router-id 10.\(248 + place).0.1", " no bgp ebgp-requires-policy",
-            " no bgp default ipv4-unicast", " bgp bestpath as-path multipath-relax", " timers bgp 3 9",
-        ]
-        for host in hosts {
-            lines.append(" neighbor \(host.address) remote-as \(host.system)")
-            lines.append(" neighbor \(host.address) timers connect 2")
-            lines.append(" neighbor \(host.address) bfd profile quick")
-        }
-        lines += [" address-family ipv4 unicast", "  maximum-paths 8"]
-        for host in hosts { lines.append("  neighbor \(host.address) activate") }
-        return lines + [" exit-address-family"]
+        return router.lines
     }
 }

@@ -277,7 +277,7 @@ final class GatewayService: Sendable {
         var list = daemons.map { path, daemon in
             let status = daemon.status()
             return UplinkAnswer(
-                port: path.description, isRunning: status.isRunning, failures: status.failures, routes: status.routes,
+                port: path.description, isRunning: status.isRunning, failures: status.failures, routes: status.routes ?? 0,
                 announced: status.announced.map(\.description), problem: status.problem,
                 peers: status.peers.map(Self.answer))
         }

@@ -62,7 +62,7 @@ package final class Node: Sendable {
     let machineService: Late<MachineService>
     func carriesNoMore(_ path: PortPath) { vxlanService.value?.carriesNoMore(path) }
     /// Status of EVPN on this host; `nil` if it isn't used. Queries the daemon, which may block.
-    func evpn() -> EVPNGateway.Status? { vxlanService.value?.evpn() }
+    func evpn() -> DaemonStatus? { vxlanService.value?.evpn() }
     let gatewayService: Late<GatewayService>
     let flowExporter: Late<FlowExporter>
     private let names: NameForwarder

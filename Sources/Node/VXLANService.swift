@@ -89,7 +89,7 @@ final class VXLANService: Sendable {
     func carriesNoMore(_ path: PortPath) { gateway.withLock { $0 }?.forgetStations(at: path.vxlanInterface) }
 
     /// Status of EVPN; `nil` if it isn't used. Queries the daemon, which may block.
-    func evpn() -> EVPNGateway.Status? { gateway.withLock { $0 }?.status() }
+    func evpn() -> DaemonStatus? { gateway.withLock { $0 }?.status() }
 
     /// Stops EVPN and the thread. Interfaces to configured end points stay, so that the kernel forwards while the node is down.
     func finish() {

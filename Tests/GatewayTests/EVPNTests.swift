@@ -55,8 +55,8 @@ import Wire
             (front.foundation + front.peers.flatMap(\.lines) + front.peers.flatMap(\.removal)).joined(separator: "\n")
                 + "\n"
         ]
-        texts.append(EVPNConfiguration.bridged(plan))
-        for (path, routed) in plan.routed { texts.append(EVPNConfiguration.routed(plan, path, routed)) }
+        texts.append(EVPNConfiguration.bridged(plan).text)
+        for (path, routed) in plan.routed { texts.append(EVPNConfiguration.routed(plan, path, routed).text) }
         for text in texts {
             let words = try Uplinks.refusalOfFRR(text)
             #expect(words == nil, "\(text)")
@@ -66,7 +66,7 @@ import Wire
         func identifier(_ text: String) -> Substring? {
             text.split(separator: "\n").first { $0.contains("router-id") }
         }
-        let identifiers = texts.map(identifier) + [identifier(EVPNConfiguration.bridged(other))]
+        let identifiers = texts.map(identifier) + [identifier(EVPNConfiguration.bridged(other).text)]
         #expect(Set(identifiers).count == identifiers.count)
     }
 

@@ -135,7 +135,7 @@ private final class Neighbor: Sendable {
         if !hasLiveness { for place in peers.indices { peers[place].liveness = nil } }
         let sessions = BirdPeers(
             peers: peers, system: 65001, announced: "source = RTS_STATIC",
-            place: { [addresses] peer in
+            localEnd: { [addresses] peer in
                 .init(address: addresses.first { $0.network.contains(peer.address) }?.address, interface: Self.bridge)
             }, singlePeerFamilies: [])
         return (head + sessions.lines).joined(separator: "\n") + "\n"

@@ -83,7 +83,7 @@ import Wire
             try NetlinkSocket(protocol: 0).request(&message, "add an address")
             return try UnderlayProcess.cards([BGPPeer(far, system: 65000)], known: [:])
         }
-        #expect(cards == [far: BirdPeers.Place(address: own, interface: "lo")])
+        #expect(cards == [far: BirdPeers.LocalEnd(address: own, interface: "lo")])
     }
 
     @Test(.enabled(if: geteuid() == 0))

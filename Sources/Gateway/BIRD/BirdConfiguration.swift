@@ -22,68 +22,52 @@ struct BirdConfiguration {
 
     /// Text of the configuration file.
     var text: String {
-        var lines = head
+        var lines = [Self.costFunction]
         for family in [AddressFamily.ipv4, .ipv6] { lines += tables(family) }
         lines +=
             BirdPeers(
                 peers: plan.uplink.peers, system: plan.speaker?.system, announced: "source = RTS_INHERIT",
-                place: { .init(address: plan.own(toward: $0), interface: DaemonNamespace.interfaceName) },
+                localEnd: { .init(address: plan.own(toward: $0), interface: DaemonNamespace.interfaceName) },
                 singlePeerFamilies: plan.singlePeerFamilies
             ).lines
-        if let snippet { lines.append("include \"\(snippet)\";") }
-        return lines.joined(separator: "\n") + "\n"
+        return BirdText.file(
+            for: "uplink \(plan.path)", log: "stderr", identifier: plan.identifier, lines, snippet: snippet)
     }
 
-    private var head: [String] {
-        [
-            "# Written by selvage for uplink \(plan.path): changes here are lost.",
-            "log stderr { info, remote, warning, error, auth, fatal, bug };",
-            "router id \(plan.identifier);",
-            "timeformat protocol \"%s\";",
-            "graceful restart wait 3;",
-            "protocol device { scan time 10; }",
-            """
-            # Cost of a route, comparable among all daemons of the router. It compares local preference first, then the
-            # length of the AS path, then MED. At least 1, because the kernel doesn't store 0.
-            function selvage_cost()
-            int kept; int far; int said; int total;
-            {
-              kept = 100; far = 0; said = 0;
-              if defined(bgp_local_pref) then kept = bgp_local_pref;
-              if defined(bgp_med) then said = bgp_med;
-              if defined(bgp_path) then far = bgp_path.len;
-              if kept > 4095 then kept = 4095;
-              if far > 127 then far = 127;
-              if said > 4095 then said = 4095;
-              total = (4095 - kept) * 524288 + far * 4096 + said;
-              if total = 0 then total = 1;
-              return total;
-            }
-            """,
-        ]
-    }
+    private static let costFunction = """
+        # Cost of a route, comparable among all daemons of the router. It compares local preference first, then the
+        # length of the AS path, then MED. At least 1, because the kernel doesn't store 0.
+        function selvage_cost()
+        int kept; int far; int said; int total;
+        {
+          kept = 100; far = 0; said = 0;
+          if defined(bgp_local_pref) then kept = bgp_local_pref;
+          if defined(bgp_med) then said = bgp_med;
+          if defined(bgp_path) then far = bgp_path.len;
+          if kept > 4095 then kept = 4095;
+          if far > 127 then far = 127;
+          if said > 4095 then said = 4095;
+          total = (4095 - kept) * 524288 + far * 4096 + said;
+          if total = 0 then total = 1;
+          return total;
+        }
+        """
 
     private func tables(_ family: AddressFamily) -> [String] {
-        let (name, digit) = family == .ipv4 ? ("ipv4", "4") : ("ipv6", "6")
-        let paths = plan.speaker?.maxPaths ?? 8
-        return [
-            """
+        let (name, digit) = (family.keyword, family.rawValue)
+        let announcing = """
             \(name) table announced\(digit);
             protocol kernel announcing\(digit) {
               kernel table \(Self.announcedTable); learn yes; scan time 10; graceful restart yes;
               \(name) { table announced\(digit); preference 1000; import all; export none; };
             }
             protocol pipe telling\(digit) { table announced\(digit); peer table master\(digit); export all; import none; }
-            filter learned\(digit) {
-              if source = RTS_INHERIT || source = RTS_DEVICE then reject;
-              if source = RTS_BGP then krt_cwnd = selvage_cost(); else if ! defined(krt_cwnd) then krt_cwnd = \(Routing.unknownCost);
-              accept;
-            }
-            protocol kernel learning\(digit) {
-              merge paths \(paths > 1 ? "on limit \(paths)" : "off"); scan time 10; persist yes; graceful restart yes;
-              \(name) { import none; export filter learned\(digit); };
-            }
             """
+        let learned = [
+            "if source = RTS_INHERIT || source = RTS_DEVICE then reject",
+            "if source = RTS_BGP then krt_cwnd = selvage_cost(); else if ! defined(krt_cwnd) then krt_cwnd = \(Routing.unknownCost)",
         ]
+        let paths = Int(plan.speaker?.maxPaths ?? 8)
+        return [announcing] + BirdText.kernel("learning", family, paths: paths, filter: "learned", learned)
     }
 }

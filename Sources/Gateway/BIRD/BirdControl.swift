@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Glibc
-import Linux
 import Topology
 
 /// Client of a running BIRD's control socket.
@@ -11,14 +9,18 @@ struct BirdControl {
 
     /// Sends a command. Returns the lines of the answer without their codes, and the last code.
     func say(_ command: String) throws -> (code: Int, lines: [String]) {
-        let socket = Descriptor(Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0))
-        if socket.number < 0 { throw SystemError(errno, "make a socket") }
-        try socket.connect(toLocal: path, patienceSeconds: Self.patienceSeconds)
+        let socket = try DaemonSocket(path, patienceSeconds: Self.patienceSeconds)
         var reader = BirdReplyReader()
-        _ = try receive(socket.number, &reader)
-        let line = Array("\(command)\n".utf8)
-        guard write(socket.number, line, line.count) == line.count else { throw SystemError(errno, "reach the daemon") }
-        return try receive(socket.number, &reader)
+        func receive() throws -> (code: Int, lines: [String]) {
+            while true {
+                if let reply = reader.next() { return reply }
+                reader.append(try socket.receive())
+            }
+        }
+        // BIRD greets first.
+        _ = try receive()
+        try socket.send("\(command)\n")
+        return try receive()
     }
 
     /// Makes BIRD read its configuration. Returns the reason if BIRD keeps the old one.
@@ -34,17 +36,6 @@ struct BirdControl {
         var list = PeerStatus.read(try say("show protocols all").lines, peers)
         PeerStatus.read(liveness: (try? say("show bfd sessions").lines) ?? [], into: &list)
         return list
-    }
-
-    private func receive(_ socket: Int32, _ reader: inout BirdReplyReader) throws -> (code: Int, lines: [String]) {
-        var buffer = [UInt8](repeating: 0, count: 16_384)
-        while true {
-            if let reply = reader.next() { return reply }
-            let count = read(socket, &buffer, buffer.count)
-            if count < 0, errno == EINTR { continue }
-            if count <= 0 { throw SystemError(count == 0 ? ECONNRESET : errno, "receive from the daemon") }
-            reader.append(buffer[..<count])
-        }
     }
 }
 

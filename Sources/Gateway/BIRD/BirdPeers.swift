@@ -10,14 +10,14 @@ struct BirdPeers {
     /// Filter expression for the routes to announce, in BIRD's language.
     let announced: String
     /// Local end of the session with a peer; `nil` while the peer can't be reached.
-    let place: (BGPPeer) -> Place?
+    let localEnd: (BGPPeer) -> LocalEnd?
     /// Address families with a single peer and no other route to the outside.
     let singlePeerFamilies: Set<AddressFamily>
     /// Whether another BGP daemon runs in the same namespace, as for EVPN. Each then listens only at its own addresses.
     var isAmongOthers = false
 
     /// Local end of a session.
-    struct Place: Sendable, Equatable {
+    struct LocalEnd: Sendable, Equatable {
         /// Address that the peer sees; `nil`: BIRD chooses the one in the peer's network.
         var address: IPAddress?
         /// Interface to the peer.
@@ -29,98 +29,75 @@ struct BirdPeers {
         var watched: [String: [BGPPeer]] = [:]
         var lines: [String] = []
         for peer in peers {
-            guard let place = place(peer) else { continue }
-            if peer.liveness != nil, !peer.isFar { watched[place.interface, default: []].append(peer) }
-            if let system { lines += self.peer(peer, place, system) }
+            guard let local = localEnd(peer) else { continue }
+            if peer.liveness != nil, !peer.isFar { watched[local.interface, default: []].append(peer) }
+            if let system { lines += self.peer(peer, local, system) }
         }
         return liveness(watched) + lines
     }
 
     private func liveness(_ watched: [String: [BGPPeer]]) -> [String] {
         if watched.isEmpty { return [] }
-        var lines = ["protocol bfd watching {"]
-        for (interface, peers) in watched.sorted(by: { $0.key < $1.key }) {
+        let interfaces = watched.sorted { $0.key < $1.key }.map { interface, peers in
             // BIRD has one BFD interval for each interface, so use the shortest detection time of its peers.
-            let said =
-                peers.compactMap(\.liveness).min {
-                    $0.interval * UInt32($0.count) < $1.interval * UInt32($1.count)
-                } ?? .init()
-            lines.append(
-                "  interface \"\(interface)\" { interval \(said.interval) ms; idle tx interval 1000 ms; multiplier \(said.count); };"
-            )
+            let all = peers.compactMap(\.liveness)
+            let best = all.min { $0.interval * UInt32($0.count) < $1.interval * UInt32($1.count) } ?? .init()
+            return
+                "interface \"\(interface)\" { interval \(best.interval) ms; idle tx interval 1000 ms; multiplier \(best.count); }"
         }
-        lines.append("}")
-        return lines
+        return BirdText.block("protocol bfd watching", interfaces)
     }
 
-    private func peer(_ peer: BGPPeer, _ place: Place, _ system: UInt32) -> [String] {
-        let family = peer.address.family
-        let name = daemonName(of: peer)
-        var lines = incoming(peer, name) + outgoing(peer, name, system)
-        lines.append("protocol bgp \(name) {")
-        lines.append("  local\(place.address.map { " \($0)" } ?? "") as \(system);")
-        let scope = peer.address.v6?.isLinkLocal == true ? "%'\(place.interface)'" : ""
-        if isAmongOthers, place.address != nil { lines.append("  strict bind yes;") }
-        lines.append("  neighbor \(peer.address)\(scope) as \(peer.system);")
-        lines.append(peer.isFar ? "  multihop;" : "  direct;")
-        if let password = peer.password { lines.append("  password \"\(password)\";") }
-        lines.append(
-            "  hold time \(peer.hold); keepalive time \(max(1, peer.hold / 3)); startup hold time \(max(peer.hold, 10));"
-        )
-        lines.append("  connect delay time 1; connect retry time 5; error wait time 1, 30; error forget time 60;")
-        if peer.liveness != nil, !peer.isFar {
-            // BFD also fails when only the peer's daemon restarts, while the peer may still forward. With another route, that doesn't
-            // matter. Without one, keep the routes for the peer's restart time.
-            let waits = peer.restartsGracefully && singlePeerFamilies.contains(family)
-            lines.append(waits ? "  bfd graceful;" : "  bfd on;")
-        }
-        lines.append(
-            peer.restartsGracefully
-                ? "  graceful restart on; graceful restart time \(Routing.restartSeconds);" : "  graceful restart off;")
-        lines.append("  long lived graceful restart off;")
-        lines.append("  \(family == .ipv4 ? "ipv4" : "ipv6") {")
-        lines.append(
-            "    import filter \(name)_in; export filter \(name)_out; import keep filtered yes; next hop self;")
-        if let limit = peer.limit { lines.append("    receive limit \(limit) action disable;") }
-        lines.append("  };")
-        lines.append("}")
-        return lines
+    private func peer(_ peer: BGPPeer, _ local: LocalEnd, _ system: UInt32) -> [String] {
+        let (family, name) = (peer.address.family, daemonName(of: peer))
+        let scope = peer.address.v6?.isLinkLocal == true ? "%'\(local.interface)'" : ""
+        // BFD also fails when only the peer's daemon restarts, while the peer may still forward. With another route, that doesn't
+        // matter. Without one, keep the routes for the peer's restart time.
+        let bfd = peer.restartsGracefully && singlePeerFamilies.contains(family) ? "bfd graceful" : "bfd on"
+        let restart = peer.restartsGracefully ? "on; graceful restart time \(Routing.restartSeconds)" : "off"
+        let limit = peer.limit.map { " receive limit \($0) action disable;" } ?? ""
+        let session: [String?] = [
+            "local\(local.address.map { " \($0)" } ?? "") as \(system)",
+            isAmongOthers && local.address != nil ? "strict bind yes" : nil,
+            "neighbor \(peer.address)\(scope) as \(peer.system)", peer.isFar ? "multihop" : "direct",
+            peer.password.map { "password \"\($0)\"" },
+            "hold time \(peer.hold); keepalive time \(max(1, peer.hold / 3)); startup hold time \(max(peer.hold, 10))",
+            "connect delay time 1; connect retry time 5; error wait time 1, 30; error forget time 60",
+            peer.liveness != nil && !peer.isFar ? bfd : nil,
+            "graceful restart \(restart)", "long lived graceful restart off",
+            "\(family.keyword) { import filter \(name)_in; export filter \(name)_out; import keep filtered yes; next hop self;\(limit) }",
+        ]
+        return BirdText.filter("\(name)_in", incoming(peer)) + BirdText.filter("\(name)_out", outgoing(peer, system))
+            + BirdText.block("protocol bgp \(name)", session)
     }
 
-    private func incoming(_ peer: BGPPeer, _ name: String) -> [String] {
+    private func incoming(_ peer: BGPPeer) -> [String?] {
         let family = peer.address.family
         // Loopback, link-local and multicast prefixes concern a single host or link, so they are never accepted.
         let never =
             family == .ipv4
             ? "127.0.0.0/8+, 169.254.0.0/16+, 224.0.0.0/4+" : "::/128, ::1/128, fe80::/10+, ff00::/8+"
-        var lines = ["filter \(name)_in {", "  if net ~ [ \(never) ] then reject;"]
-        if let set = Self.set(peer.refused, family) { lines.append("  if net ~ \(set) then reject;") }
-        if !peer.accepted.isEmpty {
-            lines.append(Self.set(peer.accepted, family).map { "  if ! (net ~ \($0)) then reject;" } ?? "  reject;")
-        }
-        lines.append("  bgp_local_pref = \(peer.preference);")
-        lines.append("  accept;")
-        lines.append("}")
-        return lines
+        return [
+            "if net ~ [ \(never) ] then reject", Self.set(peer.refused, family).map { "if net ~ \($0) then reject" },
+            Self.only(peer.accepted, family), "bgp_local_pref = \(peer.preference)",
+        ]
     }
 
-    private func outgoing(_ peer: BGPPeer, _ name: String, _ system: UInt32) -> [String] {
-        var lines = ["filter \(name)_out {", "  if ! (\(announced)) then reject;"]
-        if !peer.told.isEmpty {
-            lines.append(
-                Self.set(peer.told, peer.address.family).map { "  if ! (net ~ \($0)) then reject;" } ?? "  reject;")
-        }
-        for _ in 0..<peer.prepend { lines.append("  bgp_path.prepend(\(system));") }
-        if let metric = peer.metric { lines.append("  bgp_med = \(metric);") }
+    private func outgoing(_ peer: BGPPeer, _ system: UInt32) -> [String?] {
+        var statements = ["if ! (\(announced)) then reject", Self.only(peer.told, peer.address.family)]
+        for _ in 0..<peer.prepend { statements.append("bgp_path.prepend(\(system))") }
+        statements.append(peer.metric.map { "bgp_med = \($0)" })
         for community in peer.communities {
-            lines.append(
-                community.detail.map {
-                    "  bgp_large_community.add((\(community.system), \(community.value), \($0)));"
-                } ?? "  bgp_community.add((\(community.system), \(community.value)));")
+            let pair = "\(community.system), \(community.value)"
+            statements.append(
+                community.detail.map { "bgp_large_community.add((\(pair), \($0)))" } ?? "bgp_community.add((\(pair)))")
         }
-        lines.append("  accept;")
-        lines.append("}")
-        return lines
+        return statements
+    }
+
+    /// Statement that rejects all other prefixes; `nil` for an empty list, which allows all.
+    private static func only(_ matches: [PrefixMatch], _ family: AddressFamily) -> String? {
+        matches.isEmpty ? nil : set(matches, family).map { "if ! (net ~ \($0)) then reject" } ?? "reject"
     }
 
     private static func set(_ matches: [PrefixMatch], _ family: AddressFamily) -> String? {

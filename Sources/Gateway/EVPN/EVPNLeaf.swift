@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Glibc
 import Linux
 import Netlink
 import Topology
@@ -17,16 +16,12 @@ struct EVPNLeaf {
     /// Leaf number on this host, see ``EVPNConfiguration/leaf(_:)``.
     let number: Int
     private let namespace: NetworkNamespace
-    private var processes: FRRProcesses
+    private var daemons: EVPNDaemons
     private var networks: [EVPNPlan.Network] = []
-    private var configuration = ""
-    private var due: UInt64 = 0
     /// Interfaces of networks whose ports have a carrier.
     private var open: Set<String> = []
 
     private var cable: String { "\(Self.cables)\(number)" }
-    /// Pause before ended daemons are started again, nanoseconds.
-    private static let pause: UInt64 = 1_000_000_000
     /// Metric of the default route that leads nowhere.
     private static let last: UInt32 = 4_000_000
 
@@ -35,7 +30,8 @@ struct EVPNLeaf {
     /// - Parameter routes: whether the leaf forwards packets, as for a routed network.
     init(number: Int, files: String, routes: Bool) throws {
         self.number = number
-        processes = FRRProcesses(files: files)
+        daemons = EVPNDaemons(
+            processes: FRRProcesses(files: files), supervisor: DaemonSupervisor(pauseMilliseconds: 1000...1000))
         namespace = try NetworkNamespace.make("of EVPN")
         let host = try RouteNetlink()
         let cable = "\(Self.cables)\(number)"
@@ -170,26 +166,17 @@ struct EVPNLeaf {
     /// Keeps the daemons running with this configuration. A changed configuration restarts them.
     ///
     /// - Returns: whether they ended unexpectedly.
-    mutating func step(_ wanted: String, log: Int32, now: UInt64) throws -> Bool {
-        let ended = processes.ended() != nil
-        if ended { due = now + Self.pause }
-        if wanted != configuration {
-            processes.stop(SIGTERM)
-            configuration = wanted
+    mutating func step(_ wanted: FRRConfiguration, log: Int32) throws -> Bool {
+        try daemons.step(wanted) { [namespace] in
+            try $0.start(["zebra", "bgpd"], in: namespace, configuration: $1, log: log)
         }
-        if !processes.isRunning, now >= due {
-            due = now + Self.pause
-            try processes.start(["zebra", "bgpd"], in: namespace, configuration: wanted, log: log)
-        }
-        return ended
     }
 
     /// Connects the leaf to ``bridge``.
     func attach() throws { try RouteNetlink().setMaster(cable, bridge: Self.bridge) }
 
     mutating func end() {
-        processes.stop(SIGTERM)
-        processes.removeFiles()
+        daemons.stop()
         // The kernel removes an unused namespace late. Remove its networks now, because another leaf may need them.
         keep(only: [])
         if interfaceExists(cable) { try? RouteNetlink().remove(cable) }

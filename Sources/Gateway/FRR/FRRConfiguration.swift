@@ -2,16 +2,14 @@
 import Topology
 import Wire
 
-/// Configuration of FRRouting for an uplink. It consists of removable pieces, so that a change for one peer leaves the sessions with others
+/// Configuration of FRRouting for an uplink or for EVPN. It consists of removable pieces, so that a change for one peer leaves the sessions with others
 /// up.
 ///
-/// The daemon's namespace has learned routes and prefixes to announce in its main table. Only the latter are redistributed: they are kernel
+/// An uplink's namespace has learned routes and prefixes to announce in its main table. Only the latter are redistributed: they are kernel
 /// routes to FRRouting.
 struct FRRConfiguration: Equatable {
     /// Part of the configuration that can be removed.
     struct Piece: Equatable {
-        /// Name of the peer that it configures.
-        var name: String
         /// Lines that add it.
         var lines: [String]
         /// Lines that remove it.
@@ -35,6 +33,11 @@ struct FRRConfiguration: Equatable {
     /// Whether BGP is configured apart from the snippet.
     private(set) var speaks = false
 
+    init(_ foundation: [String], peers: [Piece] = []) {
+        self.foundation = ["! Written by selvage: changes here are lost."] + foundation
+        self.peers = peers
+    }
+
     init(_ plan: UplinkPlan) {
         snippet = plan.uplink.snippet
         foundation = [
@@ -56,7 +59,7 @@ struct FRRConfiguration: Equatable {
     var own: [String] { foundation + policies.flatMap(\.lines) + peers.flatMap(\.lines) }
 
     /// Text of the whole configuration.
-    var text: String { own.joined(separator: "\n") + "\n" + (snippet.map { $0 + "\n" } ?? "") }
+    var text: String { own.fileText + (snippet.map { $0 + "\n" } ?? "") }
 
     /// Lines that change a running daemon's configuration to this one; `nil` if the daemon must be restarted.
     func changes(from old: FRRConfiguration) -> [String]? {
@@ -73,26 +76,23 @@ struct FRRConfiguration: Equatable {
     private static func keyword(_ family: AddressFamily) -> String { family == .ipv4 ? "ip" : "ipv6" }
 
     private static func foundation(_ plan: UplinkPlan, _ speaker: BGPSpeaker) -> [String] {
-        var lines = [
+        var router = FRRRouter(speaker.system, identifier: plan.identifier)
+        router.set(
+            "bgp route-map delay-timer 1", "bgp graceful-restart",
+            "bgp graceful-restart restart-time \(Routing.restartSeconds)", "bgp graceful-restart preserve-fw-state")
+        for family in [FRRRouter.Family.ipv4, .ipv6] {
+            router.set(
+                "redistribute kernel route-map selvage-own", "maximum-paths \(speaker.maxPaths)",
+                "maximum-paths ibgp \(speaker.maxPaths)", in: family)
+        }
+        return [
             "ip prefix-list \(nowhere) permit 127.0.0.0/8 le 32",
             "ip prefix-list \(nowhere) permit 169.254.0.0/16 le 32",
             "ip prefix-list \(nowhere) permit 224.0.0.0/4 le 32", "ipv6 prefix-list \(nowhere) permit ::/128",
             "ipv6 prefix-list \(nowhere) permit ::1/128", "ipv6 prefix-list \(nowhere) permit fe80::/10 le 128",
             "ipv6 prefix-list \(nowhere) permit ff00::/8 le 128", "route-map selvage-own permit 10",
-            " set tag \(mark)", " set origin igp", "exit", "router bgp \(speaker.system)",
-            " bgp router-id \(plan.identifier)", " no bgp ebgp-requires-policy", " no bgp default ipv4-unicast",
-            " no bgp network import-check", " bgp bestpath as-path multipath-relax", " bgp route-map delay-timer 1",
-            " bgp graceful-restart", " bgp graceful-restart restart-time \(Routing.restartSeconds)",
-            " bgp graceful-restart preserve-fw-state",
-        ]
-        for family in [AddressFamily.ipv4, .ipv6] {
-            lines += [
-                " address-family \(family == .ipv4 ? "ipv4" : "ipv6") unicast",
-                "  redistribute kernel route-map selvage-own", "  maximum-paths \(speaker.maxPaths)",
-                "  maximum-paths ibgp \(speaker.maxPaths)", " exit-address-family",
-            ]
-        }
-        return lines + ["exit"]
+            " set tag \(mark)", " set origin igp", "exit",
+        ] + router.lines
     }
 
     private static func policy(of peer: BGPPeer, _ speaker: BGPSpeaker) -> Piece {
@@ -142,40 +142,36 @@ struct FRRConfiguration: Equatable {
             lines += ["route-map \(name)_out deny 10", "exit"]
         }
         return Piece(
-            name: name, lines: lines,
+            lines: lines,
             removal: ["no route-map \(name)_in", "no route-map \(name)_out"]
                 + lists.map { "no \(keyword) prefix-list \($0)" })
     }
 
     private static func session(with peer: BGPPeer, _ plan: UplinkPlan, _ speaker: BGPSpeaker) -> Piece {
         let name = daemonName(of: peer)
-        let neighbor = " neighbor \(peer.address)"
-        var said = ["remote-as \(peer.system)"]
+        var session: [String] = []
         if peer.address.v6?.isLinkLocal == true {
-            said.append("interface \(DaemonNamespace.interfaceName)")
+            session.append("interface \(DaemonNamespace.interfaceName)")
         } else if let own = plan.own(toward: peer) {
-            said.append("update-source \(own)")
+            session.append("update-source \(own)")
         }
-        if peer.isFar, peer.system != speaker.system { said.append("ebgp-multihop 255") }
-        if let password = peer.password { said.append("password \(password)") }
-        said += ["timers \(max(1, peer.hold / 3)) \(peer.hold)", "timers connect 2", "advertisement-interval 0"]
+        if peer.isFar, peer.system != speaker.system { session.append("ebgp-multihop 255") }
+        if let password = peer.password { session.append("password \(password)") }
+        session += ["timers \(max(1, peer.hold / 3)) \(peer.hold)", "timers connect 2", "advertisement-interval 0"]
         if let liveness = peer.liveness, !peer.isFar {
             // Not `check-control-plane-failure`: with it, FRRouting 8.4 notices a dead peer only by the hold time. A restarting peer keeps
             // its routes without it, because its connection ends before BFD fails.
-            said.append("bfd \(liveness.count) \(liveness.interval) \(liveness.interval)")
+            session.append("bfd \(liveness.count) \(liveness.interval) \(liveness.interval)")
         }
-        if !peer.restartsGracefully { said.append("graceful-restart-disable") }
-        var family = [
-            "activate", "next-hop-self", "soft-reconfiguration inbound", "route-map \(name)_in in",
-            "route-map \(name)_out out",
-        ]
-        if let limit = peer.limit { family.append("maximum-prefix \(limit) force") }
-        return Piece(
-            name: name,
-            lines: ["router bgp \(speaker.system)"] + said.map { "\(neighbor) \($0)" }
-                + [" address-family \(peer.address.family == .ipv4 ? "ipv4" : "ipv6") unicast"]
-                + family.map { " \(neighbor) \($0)" } + [" exit-address-family", "exit"],
-            removal: ["router bgp \(speaker.system)", " no neighbor \(peer.address)", "exit"])
+        if !peer.restartsGracefully { session.append("graceful-restart-disable") }
+        var router = FRRRouter(speaker.system)
+        router.neighbor(
+            peer.address, system: peer.system, session: session, family: .init(peer.address.family),
+            routes: [
+                "next-hop-self", "soft-reconfiguration inbound", "route-map \(name)_in in", "route-map \(name)_out out",
+                peer.limit.map { "maximum-prefix \($0) force" },
+            ])
+        return router.piece(of: peer.address)
     }
 }
 

@@ -48,12 +48,7 @@ struct FRRDaemon: RoutingDaemon {
             processes.stop(SIGKILL)
             return trouble
         }
-        if changes.isEmpty { return trouble }
-        do { try processes.tell(changes.joined(separator: "\n") + "\n") } catch let error as GatewayError {
-            // The daemon may have applied only a part: restart it.
-            processes.stop(SIGKILL)
-            return trouble ?? "\(error)"
-        }
+        do { try processes.change(changes) } catch let error as GatewayError { return trouble ?? "\(error)" }
         return trouble
     }
 
@@ -91,15 +86,14 @@ struct FRRDaemon: RoutingDaemon {
     mutating func start(in namespace: NetworkNamespace, isRecovering: Bool, log: Int32) throws -> String? {
         guard let configured else { throw GatewayError("the daemon is not configured") }
         versions = [:]
-        let own = configured.own.joined(separator: "\n") + "\n"
+        let own = configured.own.fileText
         try processes.start(Self.names(configured), in: namespace, configuration: own, log: log)
         guard let snippet = configured.snippet else { return nil }
         do {
-            try processes.tell(snippet + "\n")
+            try processes.change([snippet])
             return nil
         } catch let error as GatewayError {
             // The snippet's syntax is valid, but the daemon refuses it: continue without it.
-            processes.stop(SIGKILL)
             self.configured?.snippet = nil
             try processes.start(Self.names(configured), in: namespace, configuration: own, log: log)
             return "the snippet is left out: \(error)"
@@ -110,7 +104,7 @@ struct FRRDaemon: RoutingDaemon {
 
     func removeFiles() { processes.removeFiles() }
 
-    // MARK: - What it knows
+    // MARK: - Costs and sessions
 
     /// Interval between checks for changed costs, nanoseconds. A changed cost alone doesn't change the kernel's route.
     private static let glance: UInt64 = 250_000_000
@@ -124,7 +118,7 @@ struct FRRDaemon: RoutingDaemon {
         do {
             for family in [AddressFamily.ipv4, .ipv6] {
                 let answer = try terminal.say(
-                    "show bgp \(family.word) unicast version \(versions[family, default: 0] + 1) json")
+                    "show bgp \(family.keyword) unicast version \(versions[family, default: 0] + 1) json")
                 let table = FRRAnswers.costs(answer)
                 for (prefix, cost) in table.costs where costs.updateValue(cost, forKey: prefix) != cost {
                     changed.insert(prefix)
@@ -142,14 +136,10 @@ struct FRRDaemon: RoutingDaemon {
         if plan.uplink.peers.isEmpty { return [] }
         var list = FRRAnswers.peers(try terminal.say("show bgp neighbors json"), plan.uplink.peers)
         for (place, peer) in plan.uplink.peers.enumerated() where list[place].state == "established" {
-            let family = peer.address.family.word
+            let family = peer.address.family.keyword
             let counts = try terminal.say("show bgp \(family) unicast neighbors \(peer.address) prefix-counts json")
             list[place].received = FRRAnswers.received(counts) ?? list[place].accepted
         }
         return list
     }
-}
-
-extension AddressFamily {
-    fileprivate var word: String { self == .ipv4 ? "ipv4" : "ipv6" }
 }

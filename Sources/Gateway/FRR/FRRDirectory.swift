@@ -47,7 +47,7 @@ struct FRRDirectory: Sendable {
     func make() throws {
         remove()
         if owner != nil { mkdir("/run/selvage-frr", 0o755) }
-        if mkdir(path, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "make \(path)") }
+        try makeDirectory(path)
         if let owner, chown(path, owner.user, owner.group) < 0 {
             throw SystemError(errno, "give \(path) to user frr")
         }

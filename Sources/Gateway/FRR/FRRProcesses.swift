@@ -54,7 +54,7 @@ struct FRRProcesses {
                 if name == "zebra" { try wait(for: directory.zebraSocket) }
             }
             for (name, _) in running { try wait(for: directory.terminal(name)) }
-            try tell(configuration)
+            try apply(configuration)
         } catch {
             stop(SIGKILL)
             throw error
@@ -127,13 +127,22 @@ struct FRRProcesses {
     }
 
     /// Applies configuration lines to the running daemons.
-    func tell(_ text: String) throws {
+    private func apply(_ text: String) throws {
         let (status, words) = try shell(["--vty_socket", directory.path], text)
         if status == 0 { return }
         let lines = words.split(separator: "\n")
         // Prefer the daemon's own message to vtysh's message about the line.
         let reason = lines.first { !$0.hasPrefix("line ") } ?? lines.last ?? "it does not say why"
         throw GatewayError("the daemon refuses its configuration: \(reason)")
+    }
+
+    /// Changes the configuration of the running daemons. Kills them if that fails, because they may have applied only a part.
+    mutating func change(_ lines: [String]) throws {
+        if lines.isEmpty { return }
+        do { try apply(lines.fileText) } catch {
+            stop(SIGKILL)
+            throw error
+        }
     }
 
     private func shell(_ options: [String], _ text: String) throws -> (status: Int32, words: String) {

@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Glibc
-import Linux
 
 /// Client of the terminal socket of an FRRouting daemon. The protocol is vtysh's: a command ends with a null byte. Its answer ends with
 /// three null bytes and a status byte.
@@ -24,24 +22,17 @@ struct FRRTerminal {
 
     /// Runs commands in order. Returns the output of the last one.
     private func say(_ commands: [String]) throws -> [UInt8] {
-        let socket = Descriptor(Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0))
-        if socket.number < 0 { throw SystemError(errno, "make a socket") }
-        try socket.connect(toLocal: path, patienceSeconds: patienceSeconds)
+        let socket = try DaemonSocket(path, patienceSeconds: patienceSeconds)
         var answer: [UInt8] = []
-        for command in commands { answer = try ask(command, socket.number) }
+        for command in commands { answer = try ask(command, socket) }
         return answer
     }
 
-    private func ask(_ command: String, _ socket: Int32) throws -> [UInt8] {
-        let line = Array(command.utf8) + [0]
-        guard write(socket, line, line.count) == line.count else { throw SystemError(errno, "reach the daemon") }
+    private func ask(_ command: String, _ socket: DaemonSocket) throws -> [UInt8] {
+        try socket.send("\(command)\0")
         var answer: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 65_536)
         while true {
-            let count = read(socket, &buffer, buffer.count)
-            if count < 0, errno == EINTR { continue }
-            if count <= 0 { throw SystemError(count == 0 ? ECONNRESET : errno, "receive from the daemon") }
-            answer += buffer[..<count]
+            answer += try socket.receive()
             guard answer.count >= 4, answer.suffix(4).prefix(3).allSatisfy({ $0 == 0 }) else { continue }
             let status = answer[answer.count - 1]
             answer.removeLast(4)

@@ -9,7 +9,7 @@ struct UnderlayConfiguration {
     /// Path prefix of the daemon's files.
     let files: String
     /// Network card and own address for each peer that can be reached.
-    let cards: [IPAddress: BirdPeers.Place]
+    let cards: [IPAddress: BirdPeers.LocalEnd]
     /// File with the operator's own configuration.
     let snippet: String?
 
@@ -18,25 +18,17 @@ struct UnderlayConfiguration {
 
     /// Text of the configuration file.
     var text: String {
-        var lines = [
-            "# Written by selvage for the host itself: changes here are lost.",
-            "log \"\(files).log\" \(Self.longestLog) \"\(files).log.old\" { info, remote, warning, error, auth, fatal, bug };",
-            "router id \(plan.identifier);",
-            "timeformat protocol \"%s\";",
-            "graceful restart wait 3;",
-            "protocol device { scan time 10; }",
-        ]
-        for family in [AddressFamily.ipv4, .ipv6] { lines += tables(family) }
+        var lines = tables(.ipv4) + tables(.ipv6)
         lines +=
             BirdPeers(
                 peers: plan.peers, system: plan.speaker.system,
-                announced: "proto = \"own4\" || proto = \"own6\"", place: { cards[$0.address] },
+                announced: "proto = \"own4\" || proto = \"own6\"", localEnd: { cards[$0.address] },
                 singlePeerFamilies: singlePeerFamilies,
                 isAmongOthers: true
             ).lines
-        lines += patience
-        if let snippet { lines.append("include \"\(snippet)\";") }
-        return lines.joined(separator: "\n") + "\n"
+        return BirdText.file(
+            for: "the host itself", log: "\"\(files).log\" \(Self.longestLog) \"\(files).log.old\"",
+            identifier: plan.identifier, lines + patience, snippet: snippet)
     }
 
     /// Address families with a single peer, which is then the only route to other hosts. Empty with an operator's own configuration,
@@ -58,28 +50,12 @@ struct UnderlayConfiguration {
     }
 
     private func tables(_ family: AddressFamily) -> [String] {
-        let (name, digit) = family == .ipv4 ? ("ipv4", "4") : ("ipv6", "6")
         let own = plan.loopbacks.filter { $0.family == family }
-        let paths = plan.speaker.maxPaths
-        var lines: [String] = []
-        if !own.isEmpty {
-            lines.append("protocol static own\(digit) {")
-            lines.append("  \(name);")
-            for address in own { lines.append("  route \(address)/\(family.width) via \"lo\";") }
-            lines.append("}")
-        }
-        let source = own.first.map { "krt_prefsrc = \($0); " } ?? ""
-        lines.append(
-            """
-            filter reached\(digit) {
-              if source = RTS_DEVICE || proto = "own\(digit)" then reject;
-              \(source)accept;
-            }
-            protocol kernel host\(digit) {
-              merge paths \(paths > 1 ? "on limit \(paths)" : "off"); scan time 10; persist yes; graceful restart yes;
-              \(name) { import none; export filter reached\(digit); };
-            }
-            """)
-        return lines
+        let reached = [
+            "if source = RTS_DEVICE || proto = \"own\(family.rawValue)\" then reject",
+            own.first.map { "krt_prefsrc = \($0)" },
+        ]
+        return BirdText.routes("own", family, own.map { "\($0)/\(family.width) via \"lo\"" })
+            + BirdText.kernel("host", family, paths: Int(plan.speaker.maxPaths), filter: "reached", reached)
     }
 }

@@ -19,7 +19,7 @@ struct UnderlayProcess: Sendable {
 
     /// - Parameter directory: created if missing.
     init(_ directory: String) throws {
-        if mkdir(directory, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "make \(directory)") }
+        try makeDirectory(directory)
         // BIRD changes its working directory, so the path must be absolute.
         files = try realPath(directory) + "/bird"
     }
@@ -113,19 +113,19 @@ struct UnderlayProcess: Sendable {
     ///
     /// - Parameter known: the last result. Its choice is kept while it is valid, even if a card has other addresses.
     static func cards(
-        _ peers: [BGPPeer], known: [IPAddress: BirdPeers.Place]
-    ) throws -> [IPAddress: BirdPeers.Place] {
+        _ peers: [BGPPeer], known: [IPAddress: BirdPeers.LocalEnd]
+    ) throws -> [IPAddress: BirdPeers.LocalEnd] {
         let addresses = try RouteNetlink().addresses()
-        var found: [IPAddress: BirdPeers.Place] = [:]
+        var found: [IPAddress: BirdPeers.LocalEnd] = [:]
         for peer in peers {
             let near = addresses.filter { $0.network.contains(peer.address) && $0.own != peer.address }
             func rank(_ address: RouteNetlink.Address) -> (Int, Int, Int) {
-                let isKnown = known[peer.address] == BirdPeers.Place(address: address.own, interface: address.link)
+                let isKnown = known[peer.address] == BirdPeers.LocalEnd(address: address.own, interface: address.link)
                 return (isKnown ? 0 : 1, address.isSteady ? 0 : 1, -address.network.length)
             }
             let best = near.min { rank($0) == rank($1) ? $0.own < $1.own : rank($0) < rank($1) }
             guard let best else { continue }
-            found[peer.address] = BirdPeers.Place(address: best.own, interface: best.link)
+            found[peer.address] = BirdPeers.LocalEnd(address: best.own, interface: best.link)
         }
         return found
     }

@@ -17,6 +17,30 @@ func writeFile(_ text: String, to file: String, mode: mode_t = 0o600) throws {
     }
 }
 
+/// Makes a directory that only daemons of the same user can read, unless it exists.
+func makeDirectory(_ path: String) throws {
+    if mkdir(path, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "make \(path)") }
+}
+
+/// File that receives the output of daemons.
+struct DaemonLog {
+    let descriptor: Descriptor
+    private static let longestBytes = 4 << 20
+
+    /// - Parameter files: path prefix of the daemons' files.
+    init(files: String) throws {
+        let number = Glibc.open(files + ".log", O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0o600)
+        if number < 0 { throw SystemError(errno, "open \(files).log") }
+        descriptor = Descriptor(number)
+    }
+
+    /// Empties a log that has grown too long. Daemons append, so they go on at its start.
+    func trim() {
+        var status = stat()
+        if fstat(descriptor.number, &status) == 0, status.st_size > Self.longestBytes { ftruncate(descriptor.number, 0) }
+    }
+}
+
 /// Niceness added for routing daemons. They need little CPU time, but BFD has to answer within a fraction of a second on a busy host, too.
 /// Open vSwitch's daemon has the same default. Labs lack the permission for it.
 let routingNiceness: Int32 = -10
@@ -55,30 +79,5 @@ enum ShortProgram {
         var buffer = [UInt8](repeating: 0, count: 16_384)
         let count = pread(descriptor.number, &buffer, buffer.count, 0)
         return (status, String(decoding: buffer.prefix(max(0, count)), as: UTF8.self))
-    }
-}
-
-extension Descriptor {
-    /// Connects a Unix stream socket.
-    ///
-    /// - Parameter patienceSeconds: timeout of each later read and write.
-    func connect(toLocal path: String, patienceSeconds: Int) throws {
-        var patience = timeval(tv_sec: patienceSeconds, tv_usec: 0)
-        let size = socklen_t(MemoryLayout<timeval>.size)
-        setsockopt(number, SOL_SOCKET, SO_RCVTIMEO, &patience, size)
-        setsockopt(number, SOL_SOCKET, SO_SNDTIMEO, &patience, size)
-        var address = sockaddr_un()
-        address.sun_family = sa_family_t(AF_UNIX)
-        let bytes = Array(path.utf8)
-        guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else {
-            throw SystemError(ENAMETOOLONG, "reach the daemon at \(path)")
-        }
-        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
-        let result = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                Glibc.connect(number, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
-        if result < 0 { throw SystemError(errno, "reach the daemon at \(path)") }
     }
 }
