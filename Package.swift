@@ -125,6 +125,7 @@ let package = Package(
             "API",
             [
                 "Wire", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
+                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -147,7 +148,8 @@ let package = Package(
             ], small),
 
         // ... and a whole cluster on one host.
-        room("Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink", "CLinux"], small),
+        room(
+            "Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink", "CLinux"], small),
 
         // Floor 9: what asks nodes, and prints their answers.
         room(

@@ -1,84 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The cluster's status as seen by one node.
-package struct ClusterAnswer: Codable, Sendable {
-    package var cluster: String
-    package var name: String
-    /// Name of the responding node.
-    package var node: String
-    package var leader: String?
-    /// The Raft term.
-    package var term: UInt64
-    /// Index of the last entry in this node's log.
-    package var lastIndex: UInt64
-    /// Index of the first entry that this node's log still holds.
-    package var firstIndex: UInt64
-    /// Entries up to this index are committed.
-    package var commitIndex: UInt64
-    /// Index of the last entry applied to this node's state.
-    package var appliedIndex: UInt64
-    /// Topology revision.
-    package var revision: UInt64
-    /// Digest of this node's state. Equal on all nodes with the same `appliedIndex`.
-    package var digest: String
-    /// Whether a change of voters is in progress.
-    package var isChanging: Bool
-    /// Number of further voters that can fail before the cluster loses its quorum.
-    package var failureTolerance: Int
-    /// Median duration of recent log writes.
-    package var writeMedianMilliseconds: Double?
-    /// 99th percentile of recent log writes.
-    package var writeP99Milliseconds: Double?
-    /// Seconds without a leader. `nil` if there is one.
-    package var leaderlessSeconds: Double?
-    /// Frames to other nodes that were dropped because a queue was full.
-    package var droppedFrames: UInt64
-    /// Connections from other nodes that were rejected.
-    package var refusedConnections: UInt64
-    /// Reasons of recent rejections.
-    package var refusals: [String]
-    /// Problems that need an operator's attention.
-    package var alarms: [String]
-    /// Sorted by name.
-    package var nodes: [NodeAnswer]
-    /// The newest command format that the cluster logs. `nil` from nodes before 0.3.0.
-    package var format: Int?
-    /// Remaining steps of an upgrade. `nil` if it is finished.
-    package var upgrade: String?
-
-    package init(
-        cluster: String, name: String, node: String, leader: String?, term: UInt64, lastIndex: UInt64,
-        firstIndex: UInt64, commitIndex: UInt64, appliedIndex: UInt64, revision: UInt64, digest: String,
-        isChanging: Bool, failureTolerance: Int, writeMedianMilliseconds: Double?, writeP99Milliseconds: Double?,
-        leaderlessSeconds: Double?, droppedFrames: UInt64, refusedConnections: UInt64, refusals: [String],
-        alarms: [String], nodes: [NodeAnswer], format: Int, upgrade: String?
-    ) {
-        self.cluster = cluster
-        self.name = name
-        self.node = node
-        self.leader = leader
-        self.term = term
-        self.lastIndex = lastIndex
-        self.firstIndex = firstIndex
-        self.commitIndex = commitIndex
-        self.appliedIndex = appliedIndex
-        self.revision = revision
-        self.digest = digest
-        self.isChanging = isChanging
-        self.failureTolerance = failureTolerance
-        self.writeMedianMilliseconds = writeMedianMilliseconds
-        self.writeP99Milliseconds = writeP99Milliseconds
-        self.leaderlessSeconds = leaderlessSeconds
-        self.droppedFrames = droppedFrames
-        self.refusedConnections = refusedConnections
-        self.refusals = refusals
-        self.alarms = alarms
-        self.nodes = nodes
-        self.format = format
-        self.upgrade = upgrade
-    }
-}
-
 /// Result of finishing an upgrade.
 package struct UpgradeAnswer: Codable, Sendable {
     /// The newest command format that the cluster now logs.
@@ -92,60 +13,6 @@ package struct UpgradeAnswer: Codable, Sendable {
         self.format = format
         self.version = version
         self.wasFinished = wasFinished
-    }
-}
-
-/// Status of a cluster node.
-package struct NodeAnswer: Codable, Sendable {
-    package var name: String
-    package var id: String
-    /// Current Raft role: `voter`, `learner`, `joining`, `leaving`, or `none` if the node isn't a member yet.
-    package var role: String
-    /// Configured role: `voter` or `learner`.
-    package var wanted: String
-    package var isLeader: Bool
-    /// `up`, `down`, or `unknown` if the responding node can't tell.
-    package var status: String
-    /// Address for other nodes, as `address:port`.
-    package var peerAddress: String
-    /// Address of the HTTP API, as `address:port`.
-    package var apiAddress: String
-    /// Version of the node's program.
-    package var version: String
-    /// Last log index at which the node's log matches the leader's. `nil` if the leader doesn't answer.
-    package var matchIndex: UInt64?
-    /// Seconds since the leader last received a message from the node. `nil` if the leader doesn't answer.
-    package var lastContactSeconds: Double?
-    /// State of log replication to the node. `nil` if the leader doesn't answer.
-    package var replication: String?
-    /// The reason why the responding node can't reach this one.
-    package var problem: String?
-    /// RFC 3339.
-    package var certificateExpires: String
-    /// Membership state at the responding node: `alive`, `suspect`, `dead` or `left`. `nil` for the responding node itself.
-    package var gossip: String?
-    /// Seconds since the last change of `gossip`.
-    package var gossipSeconds: Double?
-
-    package init(
-        name: String, id: String, role: String, wanted: String, isLeader: Bool, status: String, peerAddress: String,
-        apiAddress: String, version: String, matchIndex: UInt64?, lastContactSeconds: Double?, replication: String?,
-        problem: String?, certificateExpires: String
-    ) {
-        self.name = name
-        self.id = id
-        self.role = role
-        self.wanted = wanted
-        self.isLeader = isLeader
-        self.status = status
-        self.peerAddress = peerAddress
-        self.apiAddress = apiAddress
-        self.version = version
-        self.matchIndex = matchIndex
-        self.lastContactSeconds = lastContactSeconds
-        self.replication = replication
-        self.problem = problem
-        self.certificateExpires = certificateExpires
     }
 }
 
@@ -254,18 +121,6 @@ package struct AuthoritiesAnswer: Codable, Sendable {
         package var expires: String
         /// PEM.
         package var certificate: String
-
-        package init(fingerprint: String, state: String, expires: String, certificate: String) {
-            self.fingerprint = fingerprint
-            self.state = state
-            self.expires = expires
-            self.certificate = certificate
-        }
-    }
-
-    package init(cluster: String, authorities: [Authority]) {
-        self.cluster = cluster
-        self.authorities = authorities
     }
 }
 
@@ -325,29 +180,16 @@ package struct KeyAnswer: Codable, Sendable {
     package var expires: String?
     /// The value for `Authorization: Bearer`. Only in the response that creates the key.
     package var key: String?
-
-    package init(name: String, role: String, created: String, expires: String?, key: String?) {
-        self.name = name
-        self.role = role
-        self.created = created
-        self.expires = expires
-        self.key = key
-    }
 }
 
 /// Progress of a revision on the cluster's nodes.
 package struct WaitAnswer: Codable, Sendable, Equatable {
     package var revision: UInt64
     /// Nodes that have applied the revision, including their flows.
-    package var applied: [String]
+    package var applied: [String] = []
     /// Reachable nodes that didn't apply the revision in time.
-    package var lagging: [String]
-    package var unreachable: [String]
+    package var lagging: [String] = []
+    package var unreachable: [String] = []
 
-    package init(revision: UInt64, applied: [String], lagging: [String], unreachable: [String]) {
-        self.revision = revision
-        self.applied = applied
-        self.lagging = lagging
-        self.unreachable = unreachable
-    }
+    package init(revision: UInt64) { self.revision = revision }
 }

@@ -20,10 +20,7 @@ struct MemberEndpoints {
             try call.mayRead(key.tenant)
             let state = try await ObjectEndpoints.state(call, node)
             guard state.version(of: key) != nil else { throw APIError.notFound("pool \(key.name)") }
-            guard case .members(let answer) = try await node.answer(.members(pool: key.name), host: nil) else {
-                throw APIError(502, "node", "The node can't answer that", "it is of another version: upgrade it")
-            }
-            return try .json(answer)
+            return try .json(node.reports.members(of: key.name))
         }
     }
 }

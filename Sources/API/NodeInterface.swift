@@ -5,9 +5,10 @@ import Store
 package protocol NodeInterface: Sendable {
     var replica: Replica { get }
     var name: String { get }
+    var reports: any ReportSource { get }
 
-    /// Answers a request about this node, or forwards it to the node of `host`.
-    func answer(_ request: NodeRequest, host: String?) async throws -> NodeResponse
+    /// Sends an encoded ``NodeQuestion`` to the node of another host, and returns its response.
+    func forward(_ question: [UInt8], to host: String) async throws -> [UInt8]
     /// Returns the cluster's status as seen by this node and by the leader.
     func clusterStatus() async throws -> ClusterAnswer
     /// Waits until every node that the leader can reach has applied a revision, including its flows.

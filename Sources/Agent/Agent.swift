@@ -356,11 +356,7 @@ package final class Agent: Sendable {
         ask { PacketThread.Message.check(flow.id, $0) }.contains(true)
     }
 
-    package func counters() -> AgentCounters {
-        var sum = AgentCounters()
-        for one in ask({ PacketThread.Message.count($0) }) { sum.add(one) }
-        return sum
-    }
+    package func counters() -> AgentTotals { AgentTotals(threads: ask { PacketThread.Message.count($0) }) }
 
     /// Packets and bytes that each rule matched on this host.
     package func rules() -> [RuleReport] {

@@ -2,7 +2,7 @@
 import Simulation
 import Wire
 
-/// Counters of a packet thread, which `selvage datapath` shows.
+/// Counters of a packet thread. A line in `PacketCounts.counters` reports one to operators.
 package struct AgentCounters: Sendable, Equatable {
     package var simulated: UInt64 = 0
     package var installed: UInt64 = 0
@@ -34,25 +34,16 @@ package struct AgentCounters: Sendable, Equatable {
     package var unlogged: UInt64 = 0
     /// Packets dropped, by reason.
     package var drops: [DropReason: UInt64] = [:]
+}
 
-    package init() {}
+/// The sums of ``AgentCounters`` over all packet threads, under the same names.
+@dynamicMemberLookup
+package struct AgentTotals: Sendable {
+    let threads: [AgentCounters]
 
-    package mutating func add(_ other: AgentCounters) {
-        simulated += other.simulated
-        installed += other.installed
-        replaced += other.replaced
-        expired += other.expired
-        parked += other.parked
-        parkingFull += other.parkingFull
-        held += other.held
-        released += other.released
-        heldTime.add(other.heldTime)
-        strays += other.strays
-        tableFull += other.tableFull
-        rateLimited += other.rateLimited
-        unbound += other.unbound
-        logged += other.logged
-        unlogged += other.unlogged
-        drops.merge(other.drops, uniquingKeysWith: +)
+    package subscript(dynamicMember counter: KeyPath<AgentCounters, UInt64>) -> UInt64 {
+        threads.reduce(0) { $0 &+ $1[keyPath: counter] }
     }
+    package var heldTime: DurationCounts { threads.reduce(into: DurationCounts()) { $0.add($1.heldTime) } }
+    package var drops: [DropReason: UInt64] { threads.reduce(into: [:]) { $0.merge($1.drops, uniquingKeysWith: +) } }
 }

@@ -21,16 +21,7 @@ struct BGPCommand: AsyncParsableCommand {
         @OptionGroup var node: NodeOptions
         @Flag(help: "Print JSON.") var json = false
 
-        func run() async throws {
-            let (answers, isComplete): ([(host: String, answer: [UplinkAnswer])], Bool) = try await askAll(
-                "uplinks", node)
-            if json {
-                try printJSON(Dictionary(answers.map { ($0.host, $0.answer) }, uniquingKeysWith: { a, _ in a }))
-            } else {
-                show(answers)
-            }
-            if !isComplete { throw ExitCode(1) }
-        }
+        func run() async throws { try await node.report(Questions.uplinks, json: json, show: show) }
 
         private func show(_ answers: [(host: String, answer: [UplinkAnswer])]) {
             let uplinks = answers.flatMap { host, list in list.map { (host, $0) } }

@@ -37,9 +37,7 @@ private enum Binding {
 
     /// Tells why a port is not at work on its host, if it is not.
     static func noteProblem(of port: String, on host: String, _ client: ClientOptions) async {
-        let status: StatusAnswer? = try? await client.ask {
-            try await $0.value("GET", "/v1/node/status", query: [("host", host)])
-        }
+        let status = try? await client.ask { try await $0.ask(Questions.status, host: host) }
         guard let problem = status?.ports.first(where: { $0.port == port })?.problem else { return }
         note("\(host): \(problem): nothing reaches \(port) there yet")
     }
@@ -143,9 +141,7 @@ struct MigrateCommand: AsyncParsableCommand {
     /// Waits until the host knows what the node that is asked knows.
     private func waitForState() async throws {
         for _ in 0..<30 {
-            let known: ReplicationAnswer? = try? await client.ask {
-                try await $0.value("GET", "/v1/node/replication", query: [("host", host)])
-            }
+            let known = try? await client.ask { try await $0.ask(Questions.replication, host: host) }
             // A host that can't be reached may still be bound to: the interface counts when it is there.
             guard let known else { return }
             if known.peers.allSatisfy({ $0.missing == 0 && $0.backlog == 0 }) { return }

@@ -31,24 +31,31 @@ struct NodeOptions: ParsableArguments {
             ($0, APIClient(.socket(lab.directory.nodeSocket($0)), timeoutSeconds: client.timeout))
         }
     }
-}
 
-/// Queries all selected nodes. Reports unreachable nodes and returns the answers of the others.
-func askAll<Answer: Decodable>(
-    _ tool: String, _ node: NodeOptions, _ more: [(String, String)] = [], as type: Answer.Type = Answer.self
-) async throws -> (answers: [(host: String, answer: Answer)], isComplete: Bool) {
-    let places = try node.places()
-    var answers: [(host: String, answer: Answer)] = []
-    for (host, client) in places {
-        do {
-            let query = places.count == 1 && !host.isEmpty ? [("host", host)] : []
-            answers.append((host, try await client.value("GET", "/v1/node/\(tool)", query: query + more)))
-        } catch let error where places.count > 1 && !(error is APIRefusal) {
-            let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
-            note("\(host): \(error)\n    \(remedy)")
+    /// Asks the selected nodes, and prints their answers. Of several nodes, unreachable ones are reported, and the command fails after
+    /// it has printed the answers of the others.
+    ///
+    /// - Parameters:
+    ///   - json: whether to print the answers as JSON by host, instead of calling `show`.
+    ///   - incomplete: exit status if a node was unreachable.
+    func report<Answer>(
+        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], json: Bool = false,
+        incomplete: Int32 = ExitStatus.failed, show: ([(host: String, answer: Answer)]) throws -> Void
+    ) async throws {
+        let places = try places()
+        var answers: [(host: String, answer: Answer)] = []
+        for (host, client) in places {
+            do {
+                let target = places.count == 1 && !host.isEmpty ? host : nil
+                answers.append((host, try await client.ask(question, arguments, host: target)))
+            } catch let error where places.count > 1 && !(error is APIRefusal) {
+                let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
+                note("\(host): \(error)\n    \(remedy)")
+            }
         }
+        try json ? printJSON(Dictionary(answers.map { ($0.host, $0.answer) }) { a, _ in a }) : show(answers)
+        if answers.count < places.count { throw ExitCode(incomplete) }
     }
-    return (answers, answers.count == places.count)
 }
 
 func printJSON(_ value: some Encodable) throws {
@@ -80,12 +87,8 @@ struct TraceCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await reporting {
-            var query = [("port", port), ("packet", packet.joined(separator: " "))]
-            if let host = node.host { query.append(("host", host)) }
-            let sent = query
-            let answer: TraceAnswer = try await node.client.ask {
-                try await $0.value("GET", "/v1/node/trace", query: sent)
-            }
+            let arguments = ["port": port, "packet": packet.joined(separator: " ")]
+            let answer = try await node.client.ask { try await $0.ask(Questions.trace, arguments, host: node.host) }
             if json { return try printJSON(answer) }
             show(answer)
             for next in answer.next {
@@ -116,9 +119,10 @@ struct FlowsCommand: AsyncParsableCommand {
     @Flag(help: "Print JSON.") var json = false
     @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
 
-    func run() async throws {
+    func run() async throws { try await node.report(Questions.flows, show: show) }
+
+    private func show(_ answers: [(host: String, answer: [FlowAnswer])]) throws {
         var everything: [String: [FlowAnswer]] = [:]
-        let (answers, isComplete): ([(host: String, answer: [FlowAnswer])], Bool) = try await askAll("flows", node)
         for (host, flows) in answers {
             let shown = all ? flows : flows.filter { !$0.isStanding }
             everything[host] = shown
@@ -135,7 +139,6 @@ struct FlowsCommand: AsyncParsableCommand {
             }
         }
         if json { try printJSON(everything) }
-        if !isComplete { throw ExitCode(1) }
     }
 }
 
@@ -154,11 +157,7 @@ struct RulesCommand: AsyncParsableCommand {
     @Flag(help: "Print JSON, host by host.") var json = false
 
     func run() async throws {
-        let (answers, isComplete): ([(host: String, answer: [RuleAnswer])], Bool) = try await askAll(
-            "rules", node, matching.map { [("matching", $0)] } ?? [])
-        if json {
-            try printJSON(Dictionary(answers.map { ($0.host, $0.answer) }, uniquingKeysWith: { a, _ in a }))
-        } else {
+        try await node.report(Questions.rules, ["matching": matching], json: json) { answers in
             var sums: [String: RuleAnswer] = [:]
             for one in answers.flatMap(\.answer) {
                 let key = "\(one.list) \(one.rule) \(one.text)"
@@ -175,7 +174,6 @@ struct RulesCommand: AsyncParsableCommand {
                     [$0.list, $0.rule, "\($0.packets)", "\($0.bytes)", $0.text]
                 })
         }
-        if !isComplete { throw ExitCode(1) }
     }
 }
 
@@ -192,10 +190,7 @@ struct TunnelsCommand: AsyncParsableCommand {
     @Flag(help: "Print JSON, host by host.") var json = false
 
     func run() async throws {
-        let (answers, isComplete): ([(host: String, answer: [TunnelAnswer])], Bool) = try await askAll("tunnels", node)
-        if json {
-            try printJSON(Dictionary(answers.map { ($0.host, $0.answer) }, uniquingKeysWith: { a, _ in a }))
-        } else {
+        try await node.report(Questions.tunnels, json: json) { answers in
             LabPrinter.table(
                 ["HOST", "TO", "BY", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED"],
                 answers.flatMap { host, tunnels in
@@ -209,7 +204,6 @@ struct TunnelsCommand: AsyncParsableCommand {
                     }
                 })
         }
-        if !isComplete { throw ExitCode(1) }
     }
 }
 
@@ -221,12 +215,9 @@ struct DatapathCommand: AsyncParsableCommand {
     @OptionGroup var node: NodeOptions
     @Flag(help: "Print JSON.") var json = false
 
-    func run() async throws {
-        var everything: [String: DatapathAnswer] = [:]
-        let (answers, isComplete): ([(host: String, answer: DatapathAnswer)], Bool) = try await askAll("datapath", node)
-        for (host, answer) in answers {
-            everything[host] = answer
-            if json { continue }
+    func run() async throws { try await node.report(Questions.datapath, json: json) { $0.forEach(show) } }
+
+    private func show(_ host: String, _ answer: DatapathAnswer) {
             print("\(host.isEmpty ? "datapath" : host)  \(answer.kind)")
             let width = answer.ports.map { $0.name.count }.max() ?? 0
             let numbers = Columns.width(answer.ports.map { "\($0.number)" }, least: 4)
@@ -241,9 +232,6 @@ struct DatapathCommand: AsyncParsableCommand {
             }
             for line in Columns.lines(answer.counters.map { ($0[0], $0[1]) }, least: 24) { print("  \(line)") }
             for line in Columns.lines(answer.drops.map { ($0[0], $0[1]) }, least: 32) { print("  dropped: \(line)") }
-        }
-        if json { try printJSON(everything) }
-        if !isComplete { throw ExitCode(1) }
     }
 }
 
@@ -277,7 +265,7 @@ struct StatusCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await reporting {
-            let (answers, isComplete): ([(host: String, answer: StatusAnswer)], Bool) = try await askAll("status", node)
+            try await node.report(Questions.status, incomplete: ExitStatus.unavailable) { answers in
             if json { try printJSON(answers.map(\.answer)) }
             for (_, status) in answers where !json {
                 let stale = status.staleSeconds.map { ", STALE: no leader for \(Int($0)) s" } ?? ""
@@ -291,7 +279,7 @@ struct StatusCommand: AsyncParsableCommand {
                 }
                 for problem in status.problems { print("  problem: \(problem)") }
             }
-            if !isComplete { throw ExitCode(ExitStatus.unavailable) }
+            }
         }
     }
 }

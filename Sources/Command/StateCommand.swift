@@ -28,11 +28,7 @@ extension StateCommand {
         @Flag(help: "Print JSON.") var json = false
 
         func run() async throws {
-            let (answers, isComplete): ([(host: String, answer: StateAnswer)], Bool) = try await askAll(
-                "state", node, matching.map { [("matching", $0)] } ?? [])
-            if json {
-                try printJSON(Dictionary(answers.map { ($0.host, $0.answer) }, uniquingKeysWith: { a, _ in a }))
-            } else {
+            try await node.report(Questions.state, ["matching": matching], json: json) { answers in
                 for (host, answer) in answers {
                     let shown = answer.connections.count
                     print(
@@ -49,7 +45,6 @@ extension StateCommand {
                     showTranslations(answer)
                 }
             }
-            if !isComplete { throw ExitCode(1) }
         }
     }
 }
@@ -119,11 +114,7 @@ extension StateCommand {
         @Flag(help: "Print JSON.") var json = false
 
         func run() async throws {
-            let (answers, isComplete): ([(host: String, answer: ReplicationAnswer)], Bool) = try await askAll(
-                "replication", node)
-            if json {
-                try printJSON(Dictionary(answers.map { ($0.host, $0.answer) }, uniquingKeysWith: { a, _ in a }))
-            } else {
+            try await node.report(Questions.replication, json: json) { answers in
                 LabPrinter.table(
                     [
                         "HOST", "PEER", "HEARD", "WAITING", "UNACKED", "MISSING", "SENT", "RECEIVED", "RESENT",
@@ -140,7 +131,6 @@ extension StateCommand {
                     })
                 for (host, answer) in answers { show(host, answer) }
             }
-            if !isComplete { throw ExitCode(1) }
         }
 
         private func show(_ host: String, _ answer: ReplicationAnswer) {
@@ -173,7 +163,7 @@ extension StateCommand {
 
         func run() async throws {
             var differs = false
-            let (a, b) = (try await replication(one), try await replication(other))
+            let (a, b) = (try await ask(Questions.replication, one), try await ask(Questions.replication, other))
             for kind in a.kinds {
                 guard let same = b.kinds.first(where: { $0.kind == kind.kind }) else { continue }
                 let (left, right) = (kind.origins.values.reduce(0, +), same.origins.values.reduce(0, +))
@@ -190,17 +180,15 @@ extension StateCommand {
             throw ExitCode(1)
         }
 
-        private func ask<Answer: Decodable>(_ tool: String, _ host: String) async throws -> Answer {
+        private func ask<Answer>(_ question: NodeQuestion<Answer>, _ host: String) async throws -> Answer {
             guard let (_, client) = try node.places().first else {
                 throw ValidationError("there is no node to query")
             }
-            return try await client.value("GET", "/v1/node/\(tool)", query: [("host", host)])
+            return try await client.ask(question, host: host)
         }
-        private func replication(_ host: String) async throws -> ReplicationAnswer {
-            try await ask("replication", host)
-        }
+
         private func lines(_ host: String) async throws -> Set<String> {
-            let state: StateAnswer = try await ask("state", host)
+            let state = try await ask(Questions.state, host)
             // Unanswered connections exist only on the hosts that may receive their answer.
             let isShared = { (phase: String) in phase != "opening" && phase != "unanswered" }
             return Set(

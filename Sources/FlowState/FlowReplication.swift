@@ -49,8 +49,6 @@ package final class FlowReplication: Sendable {
     private let onUnknown: @Sendable (Set<Tag>) -> Void
     /// Called when tables must be compared with a peer.
     private let onCompare: @Sendable (PeerID) -> Void
-    /// Called with a membership message and its sender.
-    private let onMembership: @Sendable (PeerID, MembershipMessage) -> Void
     /// Called on packet threads when something waits to be sent, and ``step(now:)`` is due soon.
     private let onPending: @Sendable () -> Void
     private let counted = Mutex(ReplicationCounters())
@@ -82,10 +80,8 @@ package final class FlowReplication: Sendable {
         _ table: StateTable, over transport: any StateTransport,
         onNews: @escaping @Sendable (Set<Tag>) -> Void, onUnknown: @escaping @Sendable (Set<Tag>) -> Void = { _ in },
         onCompare: @escaping @Sendable (PeerID) -> Void,
-        onMembership: @escaping @Sendable (PeerID, MembershipMessage) -> Void = { _, _ in },
         onPending: @escaping @Sendable () -> Void = {}
     ) {
-        self.onMembership = onMembership
         self.table = table
         self.transport = transport
         self.onNews = onNews
@@ -241,7 +237,11 @@ package final class FlowReplication: Sendable {
     // MARK: - Receiving
 
     /// Handles a datagram from a peer that the transport authenticated.
-    package func receive(_ bytes: [UInt8], from peer: PeerID, now: UInt64) {
+    /// - Parameter onMembership: gets the messages of the membership protocol, which shares the datagrams.
+    package func receive(
+        _ bytes: [UInt8], from peer: PeerID, now: UInt64,
+        onMembership: (PeerID, MembershipMessage) -> Void = { _, _ in }
+    ) {
         let frames: [GossipFrame]
         do throws(MalformedBytes) { frames = try GossipFrame.decode(bytes) } catch { return spoil() }
         var news: Set<Tag> = []

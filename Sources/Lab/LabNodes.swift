@@ -29,7 +29,7 @@ struct LabNodes: Sendable {
     }
 
     func status(_ host: String) -> StatusAnswer? {
-        try? LabNodes.wait { try await client(host, seconds: 3).value("GET", "/v1/node/status") }
+        try? LabNodes.wait { try await client(host, seconds: 3).ask(Questions.status) }
     }
 
     func cluster(_ host: String) -> ClusterAnswer? {
@@ -38,9 +38,7 @@ struct LabNodes: Sendable {
 
     /// Whether a node has received flow state from all others.
     func hasFlowStateOfAll(_ host: String) -> Bool {
-        let answer: ReplicationAnswer? = try? LabNodes.wait {
-            try await client(host, seconds: 3).value("GET", "/v1/node/replication")
-        }
+        let answer = try? LabNodes.wait { try await client(host, seconds: 3).ask(Questions.replication) }
         return answer?.peers.allSatisfy { $0.heardSeconds != nil } == true
     }
 

@@ -1,7 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Consensus
 import Foundation
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Linux
 import Store

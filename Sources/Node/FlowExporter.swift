@@ -1,6 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
 import Agent
 import CLinux
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Glibc
 import Linux
@@ -11,37 +11,37 @@ import Topology
 import Wire
 
 /// Sends flow records to the collectors that mirrors configure, by IPFIX over UDP (RFC 7011).
-final class FlowExporter: Sendable {
-    private unowned let node: Node
+final class FlowExporter: NodeService {
+    private let context: NodeContext
     private struct State {
         /// Current exporters, by mirror.
         var exporters: [DevicePath: (target: Mirror.Target, exporter: IPFIX.Exporter)] = [:]
         var socket: (descriptor: Descriptor, family: Int32)?
         /// Flow records sent since the start.
-        var told: UInt64 = 0
+        var flows: UInt64 = 0
         var messages: UInt64 = 0
     }
     private let state = Mutex(State())
     private static let interval = Duration.seconds(1)
     private static let bufferSize: Int32 = 1 << 20
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext) { self.context = context }
 
     func run() async {
         while !Task.isCancelled {
-            tell()
+            export()
             try? await Task.sleep(for: FlowExporter.interval)
         }
-        tell(isLast: true)
+        export(isLast: true)
     }
 
     /// Flow records and IPFIX messages sent since the start.
-    var counters: (flows: UInt64, messages: UInt64) { state.withLock { ($0.told, $0.messages) } }
+    var counters: (flows: UInt64, messages: UInt64) { state.withLock { ($0.flows, $0.messages) } }
 
     /// Sends the records that are due, or all of them before the node stops (`isLast`).
-    private func tell(isLast: Bool = false) {
-        let topology = node.agent.topology
-        let records = node.agent.recorder.take(now: wallMilliseconds()) { mirror in
+    private func export(isLast: Bool = false) {
+        let topology = context.agent.topology
+        let records = context.agent.recorder.take(now: wallMilliseconds()) { mirror in
             guard !isLast, let known = topology.mirrors[mirror], known.isEnabled, known.target.isRecord else {
                 return nil
             }
@@ -55,7 +55,7 @@ final class FlowExporter: Sendable {
                 let mirror = topology.mirrors[path]
                 if mirror?.isEnabled == true, mirror?.target == last.target { continue }
                 let flows = (byMirror[path] ?? []).map { FlowExporter.flow($0, topology) }
-                tell(flows, path, last.target, &state, &problem)
+                export(flows, path, last.target, &state, &problem)
                 state.exporters[path] = nil
                 byMirror[path] = nil
             }
@@ -71,14 +71,14 @@ final class FlowExporter: Sendable {
                     )
                 }
                 state.exporters[mirror.path]?.exporter.sample = mirror.effectiveSample
-                tell(flows, mirror.path, .ipfix(address, port: port), &state, &problem)
+                export(flows, mirror.path, .ipfix(address, port: port), &state, &problem)
             }
             return problem
         }
-        node.replica.alarm("records", problem)
+        context.replica.alarm("records", problem)
     }
 
-    private func tell(
+    private func export(
         _ flows: [IPFIX.Flow], _ mirror: DevicePath, _ target: Mirror.Target, _ state: inout State,
         _ problem: inout String?
     ) {
@@ -87,7 +87,7 @@ final class FlowExporter: Sendable {
         else { return }
         do {
             for message in messages { try send(message, address, port, &state) }
-            state.told &+= UInt64(flows.count)
+            state.flows &+= UInt64(flows.count)
             state.messages &+= UInt64(messages.count)
         } catch { problem = "mirror \(mirror): \(error)" }
     }

@@ -10,8 +10,9 @@ import Topology
 ///
 /// Between changes in quick succession the follower pauses, because packets and consensus need the processors, too. It doesn't pause
 /// while a client waits for a revision.
-final class Follower: Sendable {
+final class Follower: NodeService {
     private let agent: Agent
+    private let replica: Replica
     private let thread: SerialThread
     private struct Progress {
         var applied: UInt64 = 0
@@ -32,24 +33,26 @@ final class Follower: Sendable {
     /// Whether a task is scheduled that calls ``endLingering()``.
     private nonisolated(unsafe) var hasLingering = false
 
-    init(_ agent: Agent) throws(SystemError) {
-        self.agent = agent
+    init(_ agent: Agent, _ replica: Replica) throws(SystemError) {
+        (self.agent, self.replica) = (agent, replica)
         thread = try SerialThread("sel-follow")
     }
 
     /// The newest revision that is in force, with all flows updated.
     var applied: UInt64 { progress.withLock { $0.applied } }
 
+    func restore() { agent.applySettings(of: replica.state.topology) }
+
     /// Applies the first topology, on the caller's thread.
-    func begin(_ state: ClusterState) {
-        agent.apply(state.topology)
-        progress.withLock { $0.applied = state.topology.revision }
+    func start() {
+        let topology = replica.state.topology
+        agent.apply(topology)
+        progress.withLock { $0.applied = topology.revision }
     }
 
     /// Schedules the newest topology to be applied.
-    ///
-    /// - Parameter latest: returns the newest state when the job runs.
-    func follow(_ latest: @escaping @Sendable () -> ClusterState) {
+    func handle(_ event: NodeEvent) {
+        guard case .topologyChanged = event else { return }
         let isFirst = progress.withLock { progress in
             defer { progress.isQueued = true }
             return !progress.isQueued
@@ -59,7 +62,7 @@ final class Follower: Sendable {
             if isStorm { rest() }
             progress.withLock { $0.isQueued = false }
             let began = monotonicNanoseconds()
-            let topology = latest().topology
+            let topology = replica.state.topology
             agent.apply(topology)
             lastEnd = monotonicNanoseconds()
             lastDuration = lastEnd - began

@@ -10,17 +10,16 @@ import Synchronization
 /// Watches the interfaces and addresses of this host, and repairs what other programs do to the datapath there.
 ///
 /// Kernel notifications only trigger a check. A check also runs once a second, so nothing depends on complete notifications.
-final class HostWatch: Sendable {
-    /// Weak, because the thread outlives the node.
-    private weak let node: Node?
+final class HostWatch: NodeService {
+    private let context: NodeContext
     private let links: LinkMonitor
     private let alarms = Mutex(HostAlarms())
     private let isStopped = Mutex(false)
 
     private static let intervalMilliseconds: Int32 = 1000
 
-    init(_ node: Node) throws {
-        self.node = node
+    init(_ context: NodeContext) throws {
+        self.context = context
         links = try LinkMonitor()
     }
 
@@ -28,12 +27,13 @@ final class HostWatch: Sendable {
     func start() throws {
         look(linksChanged: true)
         _ = try NamedThread("sel-links") { [self] in
-            while let news = node?.agent.datapath.repairTriggers {
+            while true {
                 let isReadable = waitReadable(
-                    any: [links.descriptor] + news, timeoutMilliseconds: Self.intervalMilliseconds)
+                    any: [links.descriptor] + context.agent.datapath.repairTriggers,
+                    timeoutMilliseconds: Self.intervalMilliseconds)
                 if isReadable[0] { links.drain() }
                 guard look(linksChanged: isReadable[0]) else { return }
-                if isReadable[0] { node?.linksChanged() }
+                if isReadable[0] { context.events.post(.linksChanged) }
             }
         }
     }
@@ -44,14 +44,13 @@ final class HostWatch: Sendable {
     /// Returns false after ``stop()``.
     @discardableResult
     private func look(linksChanged: Bool) -> Bool {
-        guard let node else { return false }
-        let reports = isStopped.withLock { $0 ? nil : node.agent.followHost(linksChanged: linksChanged) }
+        let reports = isStopped.withLock { $0 ? nil : context.agent.followHost(linksChanged: linksChanged) }
         guard let reports else { return false }
         let changes = alarms.withLock {
             $0.update(
                 reports.map { ("host-\($0.kind)", $0.text) }, now: monotonicNanoseconds(), time: rfc3339(wallSeconds()))
         }
-        for (name, text) in changes { node.replica.alarm(name, text) }
+        for (name, text) in changes { context.replica.alarm(name, text) }
         return true
     }
 }

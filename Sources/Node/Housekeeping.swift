@@ -1,7 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Consensus
 import Foundation
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Linux
 import SQLite
@@ -13,8 +13,10 @@ import Wire
 
 /// Periodic tasks of a node: it updates its record in the cluster, renews its certificate, follows the trusted authorities and
 /// raises alarms. The leader also completes rotations of the authority, and compares the state of all nodes.
-final class Housekeeping: Sendable {
-    private unowned let node: Node
+final class Housekeeping: NodeService {
+    private let context: NodeContext
+    private let flowState: StateService
+    private let server: APIServer
     private static let interval = Duration.seconds(2)
     /// The disk and the state digests are checked once in this many rounds.
     private static let seldom = 5
@@ -25,7 +27,9 @@ final class Housekeeping: Sendable {
     private let nextIntroduction = Mutex(ContinuousClock.now)
     private static let refusalPause = Duration.seconds(30)
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext, _ flowState: StateService, _ server: APIServer) {
+        (self.context, self.flowState, self.server) = (context, flowState, server)
+    }
 
     func run() async {
         warnOfSQLite()
@@ -35,17 +39,17 @@ final class Housekeeping: Sendable {
                 try trust()
                 try await introduce()
                 try await keepKeys()
-                node.flowState.followSoon()
-                try await node.flowState.keepSecrets()
+                flowState.followSoon()
+                try await flowState.keepSecrets()
                 try await renew()
-                if node.replica.agreement.role == .leader {
+                if context.replica.agreement.role == .leader {
                     try await advanceRotation()
                     if round % Housekeeping.seldom == 0 { await compareDigests() }
                 }
                 if round % Housekeeping.seldom == 0 { look() }
             } catch is CancellationError { return } catch {
                 // The next round retries. Refusals aren't logged: most mean a missing quorum, which the cluster's status shows.
-                if !(error is StoreRefusal) { node.say("housekeeping: \(error)") }
+                if !(error is StoreRefusal) { context.say("housekeeping: \(error)") }
             }
             round += 1
             try? await Task.sleep(for: round < 5 ? .milliseconds(300) : Housekeeping.interval)
@@ -54,35 +58,36 @@ final class Housekeeping: Sendable {
 
     /// Logs the version: SQLite 3.7.0 to 3.51.2 can lose transactions if two connections write and checkpoint one file
     /// (sqlite.org/wal.html, "the WAL-reset bug"). The node isn't affected, because it has one connection per file.
-    private func warnOfSQLite() { node.say("SQLite \(Database.version), one connection a file") }
+    private func warnOfSQLite() { context.say("SQLite \(Database.version), one connection a file") }
 
     /// Adopts the cluster's trusted authorities.
     private func trust() throws {
-        if try node.certificates.trust(Array(node.replica.state.authorities.values)) {
-            try node.useCertificates()
-            node.say("the trusted certificate authorities changed")
+        if try context.certificates.trust(Array(context.replica.state.authorities.values)) {
+            try useCertificates()
+            context.say("the trusted certificate authorities changed")
         }
     }
 
     /// Updates the cluster's record of this node: version, start count, addresses and certificate.
     private func introduce() async throws {
-        let state = node.replica.state
-        guard var record = state.nodes[node.replica.id], node.replica.agreement.leader != nil else { return }
+        let state = context.replica.state
+        guard var record = state.nodes[context.replica.id], context.replica.agreement.leader != nil else { return }
         let before = record
         record.version = Founding.version
         record.format = Transaction.format
-        record.epoch = node.replica.epoch
-        record.peerAddress = node.identity.peerAddress
-        record.apiAddress = node.identity.apiAddress
-        record.certificate = node.certificates.record
+        record.epoch = context.replica.epoch
+        record.peerAddress = context.identity.peerAddress
+        record.apiAddress = context.identity.apiAddress
+        record.certificate = context.certificates.record
         guard record != before, ContinuousClock.now >= nextIntroduction.withLock({ $0 }) else { return }
-        let outcome = try await node.replica.submit([.putNode(record)])
+        let outcome = try await context.replica.submit([.putNode(record)])
         if case .failed(_, let problems) = outcome {
             let reasons = problems.map { "\($0.reason): \($0.remedy)" }.joined(separator: "; ")
-            node.replica.alarm("introduction", "the cluster refuses to update the record of \(node.name): \(reasons)")
+            context.replica.alarm(
+                "introduction", "the cluster refuses to update the record of \(context.name): \(reasons)")
             nextIntroduction.withLock { $0 = .now + Housekeeping.refusalPause }
         } else {
-            node.replica.alarm("introduction", nil)
+            context.replica.alarm("introduction", nil)
         }
     }
 
@@ -90,21 +95,21 @@ final class Housekeeping: Sendable {
 
     /// Fetches missing authority keys on voters, and deletes the keys on other nodes.
     private func keepKeys() async throws {
-        let state = node.replica.state
-        guard state.nodes[node.replica.id]?.role == .voter else {
+        let state = context.replica.state
+        guard state.nodes[context.replica.id]?.role == .voter else {
             // A demoted voter keeps each key until a voter confirms that it has it. Otherwise the key might be lost.
-            if state.nodes[node.replica.id] != nil { await forgetKeys(state) }
+            if state.nodes[context.replica.id] != nil { await forgetKeys(state) }
             return
         }
-        node.certificates.forgetKeys(except: Set(state.authorities.keys))
+        context.certificates.forgetKeys(except: Set(state.authorities.keys))
         for record in state.authorities.values where record.state != .retiring {
-            if node.certificates.hasKey(record.fingerprint) { continue }
-            for other in state.nodes.values where other.id != node.replica.id {
-                guard let key = try? await node.ask(other.id, .authorityKey, Array(record.fingerprint.utf8)) else {
+            if context.certificates.hasKey(record.fingerprint) { continue }
+            for other in state.nodes.values where other.id != context.replica.id {
+                guard let key = try? await context.ask(other.id, .authorityKey, Array(record.fingerprint.utf8)) else {
                     continue
                 }
-                try node.certificates.keep(key, for: record)
-                node.say("received the key of authority \(record.fingerprint.prefix(16)) from \(other.name)")
+                try context.certificates.keep(key, for: record)
+                context.say("received the key of authority \(record.fingerprint.prefix(16)) from \(other.name)")
                 break
             }
         }
@@ -112,40 +117,66 @@ final class Housekeeping: Sendable {
 
     private func forgetKeys(_ state: ClusterState) async {
         var kept: Set<String> = []
-        for fingerprint in state.authorities.keys where node.certificates.hasKey(fingerprint) {
+        for fingerprint in state.authorities.keys where context.certificates.hasKey(fingerprint) {
             kept.insert(fingerprint)
             for voter in state.nodes.values where voter.role == .voter {
-                if (try? await node.ask(voter.id, .hasKey, Array(fingerprint.utf8))) == [1] { kept.remove(fingerprint) }
+                if (try? await context.ask(voter.id, .hasKey, Array(fingerprint.utf8))) == [1] {
+                    kept.remove(fingerprint)
+                }
             }
         }
-        node.certificates.forgetKeys(except: kept)
+        context.certificates.forgetKeys(except: kept)
     }
 
     private func renew() async throws {
-        let state = node.replica.state
+        let state = context.replica.state
         warnOfExpiry(state)
-        guard let active = state.activeAuthority, state.nodes[node.replica.id] != nil,
-            node.certificates.needsRenewal(active: active)
+        guard let active = state.activeAuthority, state.nodes[context.replica.id] != nil,
+            context.certificates.needsRenewal(active: active)
         else { return }
-        try await node.certificates.renew { [node] request in try await node.requestCertificate(request) }
-        try node.useCertificates()
-        node.say("renewed the node's certificate, which expires at \(rfc3339(node.certificates.record.notAfter))")
+        try await context.certificates.renew(requestCertificate)
+        try useCertificates()
+        context.say("renewed the node's certificate, which expires at \(rfc3339(context.certificates.record.notAfter))")
         try await introduce()
+    }
+
+    /// Has a certificate signed, by this node if it has the authority's key, otherwise by a voter.
+    private func requestCertificate(_ request: CertificateRequest) async throws -> Certificate {
+        let (replica, certificates) = (context.replica, context.certificates)
+        let state = replica.state
+        if let record = state.nodes[replica.id], try certificates.signer(state) != nil {
+            return try certificates.sign(request, for: record, state)
+        }
+        var failure: any Error = StoreRefusal.noQuorum("no voter answers")
+        for node in state.nodes.values.sorted(by: { $0.id < $1.id }) where node.role == .voter && node.id != replica.id
+        {
+            do {
+                let bytes = try await context.ask(node.id, .sign, Array(request.pem.utf8))
+                return try Certificate(pem: String(decoding: bytes, as: UTF8.self))
+            } catch { failure = error }
+        }
+        throw failure
+    }
+
+    /// Uses the current certificates for new connections.
+    private func useCertificates() throws {
+        context.replica.use(try context.certificates.peerCredentials())
+        server.use(try context.certificates.apiContext())
     }
 
     private func warnOfExpiry(_ state: ClusterState) {
         let now = wallSeconds()
-        let lifetime = node.configuration.certificateLifetime
+        let lifetime = context.configuration.certificateLifetime
         let ending = state.nodes.values.filter {
             $0.certificate.notAfter != 0 && $0.certificate.notAfter - now < lifetime / 6
         }
         .map { "\($0.name) (\(rfc3339($0.certificate.notAfter)))" }.sorted()
-        node.replica.alarm(
+        context.replica.alarm(
             "certificates",
             ending.isEmpty
                 ? nil : "certificates end soon and do not renew themselves: \(ending.joined(separator: ", "))")
         let authorities = state.authorities.values.filter { $0.state == .active && $0.notAfter - now < 30 * 86_400 }
-        node.replica.alarm(
+        context.replica.alarm(
             "authority",
             authorities.first.map {
                 "the cluster's certificate authority expires at \(rfc3339($0.notAfter)): run selvage cluster certs --rotate"
@@ -155,27 +186,29 @@ final class Housekeeping: Sendable {
     /// Advances a rotation of the authority by one step. First all nodes trust the new authority, then it signs. The old one is
     /// deleted when no node has a certificate from it. A node that is down delays this until it returns or is removed.
     private func advanceRotation() async throws {
-        let state = node.replica.state
+        let state = context.replica.state
         if var next = state.authorities.values.first(where: { $0.state == .trusted }) {
             // Every node must trust it first. Otherwise a node could no longer connect to those that use it, and never learn of it.
             // Voters also need its key, because they sign.
             let fingerprint = Array(next.fingerprint.utf8)
-            guard node.certificates.hasKey(next.fingerprint), node.certificates.trusts(next.fingerprint) else { return }
-            for other in state.nodes.values where other.id != node.replica.id {
-                guard (try? await node.ask(other.id, .trusts, fingerprint)) == [1] else { return }
+            guard context.certificates.hasKey(next.fingerprint), context.certificates.trusts(next.fingerprint) else {
+                return
+            }
+            for other in state.nodes.values where other.id != context.replica.id {
+                guard (try? await context.ask(other.id, .trusts, fingerprint)) == [1] else { return }
                 if other.role == .voter {
-                    guard (try? await node.ask(other.id, .hasKey, fingerprint)) == [1] else { return }
+                    guard (try? await context.ask(other.id, .hasKey, fingerprint)) == [1] else { return }
                 }
             }
             next.state = .active
-            _ = try await node.replica.submit([.putAuthority(next)])
-            node.say("authority \(next.fingerprint.prefix(16)) signs all new certificates")
+            _ = try await context.replica.submit([.putAuthority(next)])
+            context.say("authority \(next.fingerprint.prefix(16)) signs all new certificates")
         } else if let active = state.activeAuthority,
             let old = state.authorities.values.first(where: { $0.state == .retiring }),
             state.nodes.values.allSatisfy({ $0.certificate.authority == active.fingerprint })
         {
-            _ = try await node.replica.submit([.deleteAuthority(old.fingerprint)])
-            node.say("authority \(old.fingerprint.prefix(16)) is no longer trusted")
+            _ = try await context.replica.submit([.deleteAuthority(old.fingerprint)])
+            context.say("authority \(old.fingerprint.prefix(16)) is no longer trusted")
         }
     }
 
@@ -183,22 +216,22 @@ final class Housekeeping: Sendable {
 
     private func look() {
         var status = statvfs()
-        guard statvfs(node.configuration.directory.path, &status) == 0 else { return }
+        guard statvfs(context.configuration.directory.path, &status) == 0 else { return }
         let free = UInt64(status.f_bavail) * UInt64(status.f_frsize)
-        node.replica.alarm(
+        context.replica.alarm(
             "disk",
             free < Housekeeping.reserve
-                ? "the disk of \(node.name) is almost full: \(free >> 20) MB are left in \(node.configuration.directory.path)"
+                ? "the disk of \(context.name) is almost full: \(free >> 20) MB are left in \(context.configuration.directory.path)"
                 : nil)
     }
 
     /// Compares the state digests of all nodes: the same log entries must lead to the same state.
     private func compareDigests() async {
-        guard let own = try? await node.replica.status().digests, !own.isEmpty else { return }
+        guard let own = try? await context.replica.status().digests, !own.isEmpty else { return }
         let known = Dictionary(own.map { ($0.index, $0.digest.description) }, uniquingKeysWith: { a, _ in a })
         var differing: [String] = []
-        for other in node.replica.state.nodes.values where other.id != node.replica.id {
-            guard let bytes = try? await node.ask(other.id, .digests, seconds: 2) else { continue }
+        for other in context.replica.state.nodes.values where other.id != context.replica.id {
+            guard let bytes = try? await context.ask(other.id, .digests, seconds: 2) else { continue }
             var reader = ByteReader(bytes)
             guard (try? reader.number(UInt8.self)) == StateDigest.version,
                 let theirs = try? reader.list({ reader throws(MalformedBytes) in
@@ -209,11 +242,11 @@ final class Housekeeping: Sendable {
                 differing.append("\(other.name) (entry \(index))")
             }
         }
-        node.replica.alarm(
+        context.replica.alarm(
             "digest",
             differing.isEmpty
                 ? nil
-                : "CORRUPT: the state of \(differing.joined(separator: ", ")) differs from that of \(node.name): remove the node that is wrong, wipe its directory, and let it join again"
+                : "CORRUPT: the state of \(differing.joined(separator: ", ")) differs from that of \(context.name): remove the node that is wrong, wipe its directory, and let it join again"
         )
     }
 }

@@ -1,5 +1,5 @@
-import Agent
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Founding
 import Linux
 import Store
@@ -9,8 +9,9 @@ import Wire
 
 /// Stores the MACs of this host's machines in the topology, where none is configured. A learned MAC stays until the port gets
 /// another interface, also one of the same name.
-final class MachineService: Sendable {
-    private unowned let node: Node
+final class MachineService: NodeService {
+    private let context: NodeContext
+    private let follower: Follower
     private let news: AsyncStream<Void>
     private let wake: AsyncStream<Void>.Continuation
     private struct Progress {
@@ -27,16 +28,21 @@ final class MachineService: Sendable {
     private static let refusalNanoseconds: UInt64 = 30_000_000_000
     private static let watchInterval = Duration.seconds(1)
 
-    init(_ node: Node) {
-        self.node = node
+    init(_ context: NodeContext, _ follower: Follower) {
+        (self.context, self.follower) = (context, follower)
         (news, wake) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
     }
 
-    /// Wakes the service, because a packet thread noted a MAC.
-    func notice() { wake.yield() }
+    func handle(_ event: NodeEvent) {
+        switch event {
+        case .machineSeen: wake.yield()
+        case .linksChanged: look()
+        default: break
+        }
+    }
 
     /// Wakes the service to compare bindings, because interfaces or ports changed.
-    func look() {
+    private func look() {
         progress.withLock { $0.mustLook = true }
         wake.yield()
     }
@@ -45,21 +51,23 @@ final class MachineService: Sendable {
     var problems: [PortPath: String] { progress.withLock { $0.refusals.mapValues(\.reason) } }
 
     func run() async {
+        async let watching: Void = watch()
         wake.yield()
         for await _ in news {
-            if Task.isCancelled { return }
+            if Task.isCancelled { break }
             try? await Task.sleep(for: MachineService.pause)
             await store()
         }
+        await watching
     }
 
     /// Looks for changed bindings, and for MACs that had to wait. Once a second is often enough: a machine is reachable before its
     /// MAC is stored.
-    func watch() async {
+    private func watch() async {
         var seen: (revision: UInt64, format: UInt8) = (0, 0)
         while !Task.isCancelled {
-            let current = (node.follower.applied, node.replica.state.format)
-            if current != seen { look() } else if node.agent.machines.hasNews { wake.yield() }
+            let current = (follower.applied, context.replica.state.format)
+            if current != seen { look() } else if context.agent.machines.hasNews { wake.yield() }
             seen = current
             try? await Task.sleep(for: MachineService.watchInterval)
         }
@@ -67,9 +75,9 @@ final class MachineService: Sendable {
 
     /// Stores new MACs and removes outdated ones, in one change.
     private func store() async {
-        let state = node.replica.state
+        let state = context.replica.state
         let now = monotonicNanoseconds()
-        let noted = node.agent.machines.take(now: now)
+        let noted = context.agent.machines.take(now: now)
         let (pending, mustLook) = progress.withLock { progress in
             let isWanted = { (path: PortPath) in
                 state.topology.ports[path].map { $0.awaitsMAC || $0.learnedAt != nil } ?? false
@@ -95,7 +103,7 @@ final class MachineService: Sendable {
     /// The port with its machine's MAC; `nil` if nothing changes.
     private func learned(_ mac: MACAddress, at path: PortPath, _ topology: Topology) -> Port? {
         guard var port = topology.ports[path], port.learnsMAC, port.awaitsMAC || port.learnedAt != nil,
-            case .exterior(node.name, let interface) = port.attachment, let mark = interfaceMark(interface)
+            case .exterior(context.name, let interface) = port.attachment, let mark = interfaceMark(interface)
         else { return nil }
         if port.learnedAt == mark, port.mac == mac || !port.security.isEmpty { return nil }
         (port.mac, port.learnedAt) = (mac, mark)
@@ -104,7 +112,7 @@ final class MachineService: Sendable {
 
     /// Ports whose MAC was learned at another interface.
     private func outdated(_ topology: Topology, except pending: [PortPath: MACAddress]) -> [Port] {
-        topology.ports.bound(to: node.name).flatMap { interface, paths in
+        topology.ports.bound(to: context.name).flatMap { interface, paths in
             paths.compactMap { path in
                 guard pending[path] == nil, var port = topology.ports[path], let learnedAt = port.learnedAt,
                     let mark = interfaceMark(interface), mark != learnedAt
@@ -122,7 +130,7 @@ final class MachineService: Sendable {
             Transaction.Precondition.revision(.port(port.path), state.version(of: .port(port.path))?.modified ?? 0)
         }
         let paths = changes.map(\.path)
-        switch try? await node.replica.submit(changes.map { .put(.port($0)) }, preconditions: conditions) {
+        switch try? await context.replica.submit(changes.map { .put(.port($0)) }, preconditions: conditions) {
         case .done: forget(paths)
         case .failed(.conflict, _): look()
         case .failed where changes.count > 1:

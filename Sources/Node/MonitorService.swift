@@ -16,8 +16,9 @@ import Wire
 /// Checks enter the virtual network by a router port named `selvage-monitor`, which manifests don't contain. The leader creates one for
 /// each router that balances a monitored pool. It selects a host that answers, and another one if that host fails. Each node runs the
 /// checks of the monitor ports that it hosts.
-final class MonitorService: Sendable {
-    private unowned let node: Node
+final class MonitorService: NodeService {
+    private let context: NodeContext
+    private let flowState: StateService
     private let worker: SerialThread
     private struct Running {
         var monitors: [DevicePath: RouterMonitor] = [:]
@@ -36,15 +37,19 @@ final class MonitorService: Sendable {
     /// Interval at which the leader checks whether the hosts of monitor ports answer.
     private static let (interval, pauseWithoutPools) = (Duration.milliseconds(200), Duration.seconds(1))
 
-    init(_ node: Node) throws {
-        self.node = node
+    init(_ context: NodeContext, _ flowState: StateService) throws {
+        (self.context, self.flowState) = (context, flowState)
         worker = try SerialThread("sel-monitors")
     }
 
     // MARK: - Checking
 
+    func connect() { follow() }
+
+    func handle(_ event: NodeEvent) { if case .topologyChanged = event { follow() } }
+
     /// Schedules an update to the current topology.
-    func follow() { worker.add { [self] in update(node.replica.state.topology) } }
+    private func follow() { worker.add { [self] in update(context.replica.state.topology) } }
 
     func stop() {
         worker.add { [self] in
@@ -59,7 +64,7 @@ final class MonitorService: Sendable {
 
     private func update(_ topology: Topology) {
         var wanted: [DevicePath: [Pool]] = [:]
-        for paths in topology.ports.bound(to: node.name).values {
+        for paths in topology.ports.bound(to: context.name).values {
             for path in paths where path.isMonitor {
                 guard let router = topology.routers[path.device], topology.ports[path]?.isMonitor == true else {
                     continue
@@ -77,7 +82,7 @@ final class MonitorService: Sendable {
         }
         for monitor in gone { monitor.close() }
         // After a restart our topology may be stale, and another host may run the checks by now: wait for a leader.
-        let mayBegin = node.replica.agreement.leader != nil
+        let mayBegin = context.replica.agreement.leader != nil
         running.withLock { running in
             running.isWaiting = !mayBegin && wanted.keys.contains { running.monitors[$0] == nil }
         }
@@ -90,7 +95,7 @@ final class MonitorService: Sendable {
             if isNew { monitor.set(pools) }
         }
         let problems = running.withLock { $0.problems }.sorted { $0.key < $1.key }
-        node.replica.alarm(
+        context.replica.alarm(
             "monitors",
             problems.first.map { "members behind router \($0.key) can't be checked from here: \($0.value.reason)" })
     }
@@ -107,8 +112,8 @@ final class MonitorService: Sendable {
         do {
             let monitor = try RouterMonitor(
                 router, budget: budget,
-                known: { [node] in
-                    node.agent.state.health(of: $0.member.identity, pool: .balance($0.pool, router: router))
+                known: { [context] in
+                    context.agent.state.health(of: $0.member.identity, pool: .balance($0.pool, router: router))
                 },
                 report: { [self] in note($0, $1, isNews: $2, router) })
             // Clear the pools, so that the caller configures the new monitor.
@@ -127,13 +132,13 @@ final class MonitorService: Sendable {
         var newEntries = NewLogEntries()
         let now = monotonicNanoseconds()
         let pool = Simulation.Tag.balance(target.pool, router: router)
-        _ = node.agent.state.note(health, of: target.member.identity, pool: pool, now: now, newEntries: &newEntries)
+        _ = context.agent.state.note(health, of: target.member.identity, pool: pool, now: now, newEntries: &newEntries)
         // Send a change to all peers at once: every host selects members for new connections by it.
-        node.flowState.replication.replicate(newEntries, first: isNews ? node.flowState.peers : [], now: now)
+        flowState.replicate(newEntries, isUrgent: isNews, now: now)
         if isNews {
             // Re-evaluate flows of datagrams, which move to another member if theirs is down.
-            node.agent.stateChanged([.health(of: target.member.identity, pool: pool)])
-            node.say(
+            context.agent.stateChanged([.health(of: target.member.identity, pool: pool)])
+            context.say(
                 "member \(target.member.name) of pool \(target.pool) is \(health.isUp ? "up" : "down"), "
                     + "seen from \(router): \(health.reason)")
         }
@@ -145,15 +150,15 @@ final class MonitorService: Sendable {
     func run() async {
         var plan = MonitorPortPlan()
         while !Task.isCancelled {
-            let isIdle = node.replica.state.topology.pools.isEmpty
+            let isIdle = context.replica.state.topology.pools.isEmpty
             try? await Task.sleep(for: isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
             renew()
-            guard node.replica.agreement.role == .leader else {
-                if plan.settled != nil || !plan.refused.isEmpty { node.replica.alarm("monitor-ports", nil) }
+            guard context.replica.agreement.role == .leader else {
+                if plan.settled != nil || !plan.refused.isEmpty { context.replica.alarm("monitor-ports", nil) }
                 plan = MonitorPortPlan()
                 continue
             }
-            let state = node.replica.state
+            let state = context.replica.state
             let basis = MonitorPortPlan.Basis(revision: state.topology.revision, present: present(state))
             guard plan.isDue(basis, now: .now) else { continue }
             let due = plan.begin(state.topology.monitorChanges(present: basis.present), now: .now)
@@ -172,7 +177,7 @@ final class MonitorService: Sendable {
             }
             plan.end(due.keys, settled: isWhole ? basis : nil)
             let first = plan.refused.min { $0.key < $1.key }
-            node.replica.alarm(
+            context.replica.alarm(
                 "monitor-ports",
                 first.map { "members behind router \($0.key.device) are not checked: \($0.value.reason)" })
         }
@@ -185,10 +190,10 @@ final class MonitorService: Sendable {
             port.map { .put(.port($0)) } ?? .delete(.port(path), cascade: false)
         }
         do {
-            switch try await node.replica.submit(operations) {
+            switch try await context.replica.submit(operations) {
             case .done:
                 for case (let path, .exterior(let host, _)?) in changes.map({ ($0.key, $0.value?.attachment) }) {
-                    node.say("members behind router \(path.device) are checked from \(host)")
+                    context.say("members behind router \(path.device) are checked from \(host)")
                 }
                 return nil
             case .failed(_, let problems):
@@ -218,10 +223,10 @@ final class MonitorService: Sendable {
 
     /// Hosts that answer: membership doesn't consider them dead, and a tunnel to them works.
     private func present(_ state: ClusterState) -> Set<String> {
-        let down = node.agent.reach().dead
-        var present: Set<String> = [node.name]
-        for record in state.nodes.values where record.id != node.replica.id && !down.contains(record.name) {
-            let heard = node.flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state }
+        let down = context.agent.reach().dead
+        var present: Set<String> = [context.name]
+        for record in state.nodes.values where record.id != context.replica.id && !down.contains(record.name) {
+            let heard = flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state }
             if let heard, heard <= .suspect { present.insert(record.name) }
         }
         return present

@@ -11,15 +11,9 @@ import Wire
 struct RuleLogger: Sendable {
     /// Lines that may wait to be written. Further ones are dropped.
     private static let backlog = 1000
-    private let host: String
-    private let thread: SerialThread
-    private let say: @Sendable (String) -> Void
-
-    init(_ host: String, _ thread: SerialThread, _ say: @escaping @Sendable (String) -> Void) {
-        self.host = host
-        self.thread = thread
-        self.say = say
-    }
+    let host: String
+    let thread: SerialThread
+    let say: @Sendable (String) -> Void
 
     private struct Line: Encodable {
         var time: String

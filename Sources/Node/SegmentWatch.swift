@@ -6,14 +6,14 @@ import Topology
 
 /// Announces the virtual network's stations to an outside network when a port of this host starts to carry the traffic of its segment.
 /// One port of a segment carries at a time. Switches outside must learn the stations at the new port.
-final class SegmentWatch: Sendable {
-    private unowned let node: Node
+final class SegmentWatch: NodeService {
+    private let context: NodeContext
     private struct Carrying {
         /// Ports of the segment that work, as known to this host.
         var working: Set<PortPath>
         var since: ContinuousClock.Instant
         /// Number of announcements made or skipped.
-        var told = 0
+        var announced = 0
     }
     /// Ports here that carry for their segments.
     private let carrying = Mutex<[PortPath: Carrying]>([:])
@@ -27,18 +27,18 @@ final class SegmentWatch: Sendable {
         .zero, .milliseconds(100), .milliseconds(300), .seconds(1), .seconds(3), .seconds(10), .seconds(30),
     ]
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext) { self.context = context }
 
     func run() async {
         while !Task.isCancelled {
-            let hasSegments = !node.agent.topology.ports.shared.isEmpty
+            let hasSegments = !context.agent.topology.ports.shared.isEmpty
             if hasSegments { look() } else { carrying.withLock { $0.removeAll() } }
             try? await Task.sleep(for: hasSegments ? Self.interval : Self.idleInterval)
         }
     }
 
     private func look() {
-        let now = node.agent.carryingPorts()
+        let now = context.agent.carryingPorts()
         let (came, went, due) = carrying.withLock { carrying in
             let came = now.keys.filter { carrying[$0] == nil }
             let went = carrying.keys.filter { now[$0] == nil }
@@ -53,19 +53,19 @@ final class SegmentWatch: Sendable {
             for path in went { carrying[path] = nil }
             var due: [PortPath] = []
             for (path, one) in carrying
-            where one.told < Self.announcements.count && .now - one.since >= Self.announcements[one.told] {
-                carrying[path]?.told += 1
+            where one.announced < Self.announcements.count && .now - one.since >= Self.announcements[one.announced] {
+                carrying[path]?.announced += 1
                 if announcing.withLock({ $0.insert(path).inserted }) { due.append(path) }
             }
             return (came, went, due)
         }
-        for path in came.sorted() { node.say("\(path) carries for its segment") }
+        for path in came.sorted() { context.say("\(path) carries for its segment") }
         for path in went.sorted() {
-            node.say("\(path) carries no more for its segment")
-            node.carriesNoMore(path)
+            context.say("\(path) carries no more for its segment")
+            context.events.post(.stoppedCarrying(path))
         }
         for path in due {
-            Task { [self, agent = node.agent] in
+            Task { [self, agent = context.agent] in
                 await agent.announceStations(at: path)
                 announcing.withLock { _ = $0.remove(path) }
             }

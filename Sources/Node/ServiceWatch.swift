@@ -13,21 +13,23 @@ import Topology
 
 /// Reports to all hosts whether the service ports and segment ports of this host work: their interfaces exist, are up and have a
 /// carrier. The other hosts detect by themselves when a whole host fails.
-final class ServiceWatch: Sendable {
-    /// Weak, because the thread of ``HostWatch`` outlives the node.
-    private weak let node: Node?
+final class ServiceWatch: NodeService {
+    private let context: NodeContext
+    private let flowState: StateService
     private struct Watched {
         var reports = HealthReports()
         var readiness = SegmentReadiness()
     }
     private let watched = Mutex(Watched())
-    private let hasRetired = Mutex(false)
+    private let hasWithdrawn = Mutex(false)
 
     private static let interval = Duration.seconds(1)
     /// `IFF_UP` and `IFF_LOWER_UP`.
     private static let running: UInt32 = 1 | 1 << 16
 
-    init(_ node: Node) { self.node = node }
+    init(_ context: NodeContext, _ flowState: StateService) { (self.context, self.flowState) = (context, flowState) }
+
+    func handle(_ event: NodeEvent) { if case .linksChanged = event { look() } }
 
     func run() async {
         while !Task.isCancelled {
@@ -48,30 +50,30 @@ final class ServiceWatch: Sendable {
     }
 
     /// Reports segment ports of this host as down and closes them, because the host stops.
-    func retire() {
-        guard let node else { return }
-        hasRetired.withLock { $0 = true }
-        let leaving = Self.leaving(node.agent.topology, host: node.agent.host, carrying: node.agent.carryingPorts())
+    func withdraw() {
+        hasWithdrawn.withLock { $0 = true }
+        let leaving = Self.leaving(
+            context.agent.topology, host: context.agent.host, carrying: context.agent.carryingPorts())
         watched.withLock { watched in
-            for path in leaving.sorted() { note(path, isUp: false, node, &watched.reports) }
+            for path in leaving.sorted() { note(path, isUp: false, &watched.reports) }
         }
-        node.agent.close(leaving)
+        context.agent.close(leaving)
     }
 
     /// Checks the interfaces of this host's service ports and segment ports, and reports what changed.
-    func look() {
-        guard let node, !hasRetired.withLock({ $0 }) else { return }
-        let topology = node.agent.topology
+    private func look() {
+        guard !hasWithdrawn.withLock({ $0 }) else { return }
+        let topology = context.agent.topology
         var local: [PortPath: String] = [:]
         for services in topology.ports.served.values {
             for path in services.flatMap(\.ports) {
-                if case .exterior(node.agent.host, let interface)? = topology.ports[path]?.attachment {
+                if case .exterior(context.agent.host, let interface)? = topology.ports[path]?.attachment {
                     local[path] = interface
                 }
             }
         }
         for path in topology.ports.shared {
-            if case .exterior(node.agent.host, let interface)? = topology.ports[path]?.attachment {
+            if case .exterior(context.agent.host, let interface)? = topology.ports[path]?.attachment {
                 local[path] = interface
             }
         }
@@ -79,10 +81,10 @@ final class ServiceWatch: Sendable {
             watched.reports.keep { path in
                 if local[path] != nil { return true }
                 guard case .exterior(let host, _)? = topology.ports[path]?.attachment else { return false }
-                return !node.agent.canReach(host: host)
+                return !context.agent.canReach(host: host)
             }
             if local.isEmpty {
-                node.replica.alarm("services", nil)
+                context.replica.alarm("services", nil)
                 return
             }
             guard let links = try? RouteNetlink().links() else { return }
@@ -90,41 +92,42 @@ final class ServiceWatch: Sendable {
             var trouble: String?
             for (path, interface) in local.sorted(by: { $0.key < $1.key }) {
                 var problem = ServiceWatch.problem(interface, flags[interface])
-                if problem == nil, topology.ports.shared.contains(path) { problem = node.agent.problem(of: path) }
-                if problem == nil, !isReady(path, node, &watched.readiness) { continue }
-                note(path, isUp: problem == nil, node, &watched.reports)
+                if problem == nil, topology.ports.shared.contains(path) { problem = context.agent.problem(of: path) }
+                if problem == nil, !isReady(path, &watched.readiness) { continue }
+                note(path, isUp: problem == nil, &watched.reports)
                 if problem != nil { watched.readiness.noteFailure(of: path) }
                 if let problem, trouble == nil { trouble = "nothing goes through \(path): \(problem)" }
             }
-            node.replica.alarm("services", trouble)
-            noteLost(topology, node, &watched.reports)
+            context.replica.alarm("services", trouble)
+            noteLost(topology, &watched.reports)
         }
     }
 
     /// Reports segment ports of unreachable hosts as down, if a port here carries in their place. Such a host reports its ports as up
     /// when it is back and they are ready.
-    private func noteLost(_ topology: Topology, _ node: Node, _ reports: inout HealthReports) {
+    private func noteLost(_ topology: Topology, _ reports: inout HealthReports) {
         // An isolated host can't judge the others.
-        guard node.replica.agreement.leader != nil, node.agent.tunnels().contains(where: { $0.state == .up }) else {
+        guard context.replica.agreement.leader != nil, context.agent.tunnels().contains(where: { $0.state == .up })
+        else {
             return
         }
-        for path in node.agent.carryingPorts().keys {
+        for path in context.agent.carryingPorts().keys {
             for other in topology.members(ofSegmentAt: path) {
-                guard case .exterior(let host, _) = other.attachment, host != node.agent.host,
-                    !node.agent.canReach(host: host)
+                guard case .exterior(let host, _) = other.attachment, host != context.agent.host,
+                    !context.agent.canReach(host: host)
                 else { continue }
-                note(other.path, isUp: false, node, &reports)
+                note(other.path, isUp: false, &reports)
             }
         }
     }
 
     /// Whether a port whose interface works may be reported as up, see ``SegmentReadiness``.
-    private func isReady(_ path: PortPath, _ node: Node, _ readiness: inout SegmentReadiness) -> Bool {
+    private func isReady(_ path: PortPath, _ readiness: inout SegmentReadiness) -> Bool {
         let isDown =
-            node.agent.topology.ports.shared.contains(path)
-            && node.agent.state.health(of: Simulation.Tag.serviceMember, pool: .port(path))?.isUp == false
+            context.agent.topology.ports.shared.contains(path)
+            && context.agent.state.health(of: Simulation.Tag.serviceMember, pool: .port(path))?.isUp == false
         return readiness.isReady(
-            path, isDown: isDown, isCarried: node.agent.isCarried(segmentOf: path), now: monotonicNanoseconds())
+            path, isDown: isDown, isCarried: context.agent.isCarried(segmentOf: path), now: monotonicNanoseconds())
     }
 
     private static func problem(_ interface: String, _ flags: UInt32?) -> String? {
@@ -133,22 +136,22 @@ final class ServiceWatch: Sendable {
         return flags & running == running ? nil : "interface \(interface) has no carrier"
     }
 
-    private func note(_ path: PortPath, isUp: Bool, _ node: Node, _ reports: inout HealthReports) {
+    private func note(_ path: PortPath, isUp: Bool, _ reports: inout HealthReports) {
         let port = Simulation.Tag.port(path)
-        let known = node.agent.state.health(of: Simulation.Tag.serviceMember, pool: port)
+        let known = context.agent.state.health(of: Simulation.Tag.serviceMember, pool: port)
         let now = monotonicNanoseconds()
         guard let reason = reports.take(path, isUp: isUp, wasUp: known?.isUp, now: now) else { return }
         let isNews = reason == .change
         var entries = NewLogEntries()
         let since = isNews ? wallMilliseconds() : known?.since ?? wallMilliseconds()
         let health = MemberHealth(isUp: isUp, isUp ? .answered : .down, since: since)
-        _ = node.agent.state.note(
+        _ = context.agent.state.note(
             health, of: Simulation.Tag.serviceMember, pool: port, now: now, newEntries: &entries)
         // Send a change to all peers at once, so that they update their flows before more packets are lost.
-        node.flowState.replication.replicate(entries, first: isNews ? node.flowState.peers : [], now: now)
+        flowState.replicate(entries, isUrgent: isNews, now: now)
         guard isNews else { return }
-        node.agent.stateChanged([.service(at: port)])
-        let what = node.agent.topology.ports.shared.contains(path) ? "network outside" : "service"
-        node.say("the \(what) at \(path) is \(isUp ? "up" : "down")")
+        context.agent.stateChanged([.service(at: port)])
+        let what = context.agent.topology.ports.shared.contains(path) ? "network outside" : "service"
+        context.say("the \(what) at \(path) is \(isUp ? "up" : "down")")
     }
 }

@@ -1,8 +1,8 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Consensus
 import FlowState
 import Foundation
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Linux
 import Store
@@ -12,7 +12,7 @@ import Topology
 
 /// The secrets that encrypt replicated flow state, kept in a file of the node. The log contains only their fingerprints, and which one
 /// is active. Nodes send each other the secrets over TLS.
-final class StateKeys: Sendable {
+final class StateKeys: NodeService {
     private let path: String
     private let secrets: Mutex<[String: [UInt8]]>
     /// Arrival of secrets, seconds since 1970. Recent ones are never deleted, because the log may not name them yet.
@@ -87,21 +87,23 @@ extension StateService {
         // One round at a time: two would each make a secret.
         guard startRound() else { return }
         defer { endRound() }
-        let state = node.replica.state
+        let state = context.replica.state
         for record in state.stateKeys.values where keys[record.fingerprint] == nil { await fetch(record, state) }
         useSecrets(state)
-        guard node.replica.agreement.role == .leader, state.nodes(without: Transaction.stateKeysFormat).isEmpty else {
+        guard context.replica.agreement.role == .leader, state.nodes(without: Transaction.stateKeysFormat).isEmpty
+        else {
             return
         }
         try await advance(state)
     }
 
     private func fetch(_ record: StateKeyRecord, _ state: ClusterState) async {
-        for other in state.nodes.values.sorted(by: { $0.id < $1.id }) where other.id != node.replica.id {
-            guard let secret = try? await node.ask(other.id, .stateSecret, Array(record.fingerprint.utf8), seconds: 2),
+        for other in state.nodes.values.sorted(by: { $0.id < $1.id }) where other.id != context.replica.id {
+            guard
+                let secret = try? await context.ask(other.id, .stateSecret, Array(record.fingerprint.utf8), seconds: 2),
                 StateKeys.fingerprint(secret) == record.fingerprint
             else { continue }
-            do { try keys.keep(secret) } catch { node.say("flow state: a secret can't be stored: \(error)") }
+            do { try keys.keep(secret) } catch { context.say("flow state: a secret can't be stored: \(error)") }
             return
         }
     }
@@ -119,7 +121,7 @@ extension StateService {
         if active == nil {
             active = state.stateKeys.values.first { $0.state == .retiring && secrets[$0.number] != nil }?.number
         }
-        do { try port.setSecrets(secrets, active: active) } catch { node.say("flow state: \(error)") }
+        do { try port.setSecrets(secrets, active: active) } catch { context.say("flow state: \(error)") }
         // Delete no secrets during a replacement: a new one may not be in the state yet.
         let named = Set(state.stateKeys.values.map(\.fingerprint))
         if !named.isEmpty, state.stateKeys.values.allSatisfy({ $0.state != .installed }), secrets.count == named.count {
@@ -135,8 +137,8 @@ extension StateService {
         let fingerprint = try keys.make()
         let record = StateKeyRecord(
             number: number, fingerprint: fingerprint, state: isFirst ? .active : .installed, since: wallSeconds())
-        if case .failed(_, let problems) = try await node.replica.submit([.putStateKey(record)]) {
-            node.say("flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
+        if case .failed(_, let problems) = try await context.replica.submit([.putStateKey(record)]) {
+            context.say("flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
         }
     }
 
@@ -154,20 +156,20 @@ extension StateService {
             // The node that made the secret may be gone before others got it. Then delete it after a while.
             guard keys[next.fingerprint] != nil else {
                 guard now - next.since > StateService.patienceSeconds else { return }
-                _ = try await node.replica.submit([.deleteStateKey(next.number)])
+                _ = try await context.replica.submit([.deleteStateKey(next.number)])
                 return
             }
-            for other in state.nodes.values where other.id != node.replica.id {
-                let has = try? await node.ask(other.id, .hasStateSecret, Array(next.fingerprint.utf8), seconds: 2)
+            for other in state.nodes.values where other.id != context.replica.id {
+                let has = try? await context.ask(other.id, .hasStateSecret, Array(next.fingerprint.utf8), seconds: 2)
                 guard has == [1] || now - next.since > StateService.patienceSeconds else { return }
             }
             // Keep the time of installation: a node that was removed after it may have the secret.
             next.state = .active
-            _ = try await node.replica.submit([.putStateKey(next)])
-            node.say("flow state is encrypted with secret \(next.number) now")
+            _ = try await context.replica.submit([.putStateKey(next)])
+            context.say("flow state is encrypted with secret \(next.number) now")
         } else if let old = state.stateKeys.values.first(where: { $0.state == .retiring }) {
             guard now - old.since > StateService.retiringSeconds else { return }
-            _ = try await node.replica.submit([.deleteStateKey(old.number)])
+            _ = try await context.replica.submit([.deleteStateKey(old.number)])
         } else if let active = state.stateKeys.values.first(where: { $0.state == .active }),
             await isToBeReplaced(active, state, now)
         {
@@ -179,8 +181,8 @@ extension StateService {
     private func isToBeReplaced(_ active: StateKeyRecord, _ state: ClusterState, _ now: Int64) async -> Bool {
         if state.removed.values.contains(where: { $0.at >= active.since }) { return true }
         guard keys[active.fingerprint] == nil, now - active.since > StateService.patienceSeconds else { return false }
-        for other in state.nodes.values where other.id != node.replica.id {
-            let has = try? await node.ask(other.id, .hasStateSecret, Array(active.fingerprint.utf8), seconds: 2)
+        for other in state.nodes.values where other.id != context.replica.id {
+            let has = try? await context.ask(other.id, .hasStateSecret, Array(active.fingerprint.utf8), seconds: 2)
             // A node that doesn't answer may have it.
             if has != [0] { return false }
         }

@@ -1,7 +1,8 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
 import Agent
 import Consensus
 import FlowState
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Gossip
 import Linux
@@ -14,8 +15,8 @@ import Wire
 
 /// Replicates flow state with the other nodes: it configures their addresses and secrets, and compares tables to repair what
 /// datagrams missed.
-final class StateService: Sendable {
-    unowned let node: Node
+final class StateService: NodeService, ReplicationSource {
+    let context: NodeContext
     let port: StatePort
     let keys: StateKeys
     let replication: FlowReplication
@@ -39,7 +40,7 @@ final class StateService: Sendable {
     }
     private let progress = Mutex(Progress())
     private let worker: SerialThread
-    let journal = Mutex<JournalWriter?>(nil)
+    private let journal = Mutex<JournalWriter?>(nil)
     /// Timeout of a request, seconds. It is short, so that a node that was cut off is soon queried again.
     private static let patience: Int64 = 1
     /// Interval of the comparisons with random nodes.
@@ -47,20 +48,18 @@ final class StateService: Sendable {
     /// Time after the start when the node stops waiting for its first full comparison.
     private static let alone = Duration.seconds(10)
 
-    init(_ node: Node, _ identity: NodeDirectory.Identity, _ directory: NodeDirectory, _ agent: Agent) throws {
-        self.node = node
-        guard let address = splitAddress(identity.peerAddress) else {
-            throw NodeError("\(identity.peerAddress): not an address with a port", "correct node.json")
-        }
+    init(_ context: NodeContext) throws {
+        self.context = context
+        let (identity, agent) = (context.identity, context.agent)
+        let address = try listeningAddress(for: identity.peerAddress)
         let own = PeerID(identity.id.value)
         port = try StatePort(
-            own: own, epoch: node.replica.epoch, cluster: identity.cluster, port: UInt16(address.port))
-        keys = try StateKeys(directory)
+            own: own, epoch: context.replica.epoch, cluster: identity.cluster, port: UInt16(address.port))
+        keys = try StateKeys(context.configuration.directory)
         worker = try SerialThread("sel-peers")
-        let service = Late<StateService>()
         membership = Mutex(
             Membership(
-                own: own, epoch: node.replica.epoch,
+                own: own, epoch: context.replica.epoch,
                 metadata: Array(Founding.version.utf8.prefix(MembershipMessage.metadataBytes)),
                 seed: Cryptography.randomID()))
         (comparing, toCompare) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(64))
@@ -73,25 +72,26 @@ final class StateService: Sendable {
             agent.state, over: port, onNews: { agent.stateChanged($0) },
             onUnknown: { agent.stateUnknown($0) },
             onCompare: { [toCompare] in toCompare.yield(($0, true)) },
-            onMembership: { service.value?.heard($1, from: $0) },
             onPending: { [port] in port.wake() })
-        service.value = self
     }
 
     /// Number of a node in stamps. If two nodes share one, reports count their rows together, and the order of rows that both create in
     /// the same millisecond is undefined.
-    static func number(of peer: PeerID) -> UInt16 { UInt16(truncatingIfNeeded: mix(peer.value, 0x9e37_79b9_7f4a_7c15)) }
+    private static func number(of peer: PeerID) -> UInt16 {
+        UInt16(truncatingIfNeeded: mix(peer.value, 0x9e37_79b9_7f4a_7c15))
+    }
 
     /// Restores the flow state of an earlier run from the journal, and starts to write the journal.
-    func load(_ directory: NodeDirectory) throws {
-        let writer = try JournalWriter(node.agent.state, path: directory.journalFile, say: node.say)
+    func restore() throws {
+        let writer = try JournalWriter(
+            context.agent.state, path: context.configuration.directory.journalFile, say: context.say)
         journal.withLock { $0 = writer }
     }
 
-    func start() throws {
+    func connect() throws {
         _ = try NamedThread("sel-state") { [self] in
             port.run(
-                receive: { replication.receive($0, from: $1, now: $2) },
+                receive: { replication.receive($0, from: $1, now: $2, onMembership: heard) },
                 step: { now in
                     let (effects, due) = membership.withLock { ($0.tick(now: now), $0.nextDue) }
                     perform(effects)
@@ -101,7 +101,7 @@ final class StateService: Sendable {
         followSoon()
     }
 
-    private func heard(_ message: MembershipMessage, from peer: PeerID) {
+    private func heard(from peer: PeerID, _ message: MembershipMessage) {
         perform(membership.withLock { $0.receive(message, from: peer, now: monotonicNanoseconds()) })
     }
 
@@ -111,12 +111,14 @@ final class StateService: Sendable {
             case .send(let peer, let message): replication.send(message, to: peer)
             case .askByStream(let peer):
                 Task { [self] in
-                    guard (try? await node.ask(NodeID(peer.value), .hasStateSecret, seconds: 1)) != nil else { return }
+                    guard (try? await context.ask(NodeID(peer.value), .hasStateSecret, seconds: 1)) != nil else {
+                        return
+                    }
                     membership.withLock { $0.streamAnswered(peer, now: monotonicNanoseconds()) }
                 }
             case .changed(let peer, let state):
-                let name = node.replica.state.nodes[NodeID(peer.value)]?.name ?? "node \(peer)"
-                node.say("\(name) is \(state.word)")
+                let name = context.replica.state.nodes[NodeID(peer.value)]?.name ?? "node \(peer)"
+                context.say("\(name) is \(state.word)")
             }
         }
     }
@@ -137,23 +139,31 @@ final class StateService: Sendable {
 
     func endRound() { progress.withLock { $0.isKeeping = false } }
 
+    func handle(_ event: NodeEvent) {
+        switch event {
+        case .clusterChanged: followSoon()
+        case .detoursChanged: followDetours()
+        default: break
+        }
+    }
+
     /// Schedules an update of peers and secrets to the cluster's state. It has its own thread, because host names may be resolved.
-    func followSoon() { worker.add { [self] in follow(node.replica.state) } }
+    func followSoon() { worker.add { [self] in follow(context.replica.state) } }
 
     /// Switches replication and consensus to working addresses, when some addresses of a host fail or recover.
-    func followDetours() {
+    private func followDetours() {
         worker.add { [self] in
-            node.replica.setDetours(node.agent.reach().detours)
-            follow(node.replica.state)
+            context.replica.setDetours(context.agent.reach().detours)
+            follow(context.replica.state)
         }
     }
 
     private func follow(_ state: ClusterState) {
-        let detours = node.agent.reach().detours
-        let starts = node.replica.starts
+        let detours = context.agent.reach().detours
+        let starts = context.replica.starts
         var peers: [PeerID: StatePort.Peer] = [:]
         var names: [String: PeerID] = [:]
-        for record in state.nodes.values where record.id != node.replica.id {
+        for record in state.nodes.values where record.id != context.replica.id {
             guard let address = splitAddress(record.peerAddress) else { continue }
             let id = PeerID(record.id.value)
             peers[id] = StatePort.Peer(
@@ -180,7 +190,12 @@ final class StateService: Sendable {
         for (id, peer) in peers {
             if let old = before[id], old.epoch != peer.epoch { replication.began(id) }
         }
-        node.agent.setReplication(replication, peers: names)
+        context.agent.setReplication(replication, peers: names)
+    }
+
+    /// Replicates rows that a service added to the table: to all peers at once if `isUrgent`, otherwise in the background.
+    func replicate(_ entries: NewLogEntries, isUrgent: Bool, now: UInt64) {
+        replication.replicate(entries, first: isUrgent ? progress.withLock { Array($0.peers.keys) } : [], now: now)
     }
 
     // MARK: - Comparing
@@ -224,12 +239,10 @@ final class StateService: Sendable {
         return await compare(with: peer, isFull: isFull)
     }
 
-    func endComparing() { toCompare.finish() }
-
     /// Compares tables with a node. Returns whether that was completed.
     private func compare(with peer: PeerID, isFull: Bool) async -> Bool {
         let id = NodeID(peer.value)
-        let table = node.agent.state
+        let table = context.agent.state
         var cursor: UInt64 = 0
         var differs = false
         let began = monotonicNanoseconds()
@@ -239,13 +252,13 @@ final class StateService: Sendable {
             var question = ByteWriter()
             question.number(cursor)
             question.data(sums)
-            guard let bytes = try? await node.ask(id, .compareState, question.bytes, seconds: StateService.patience),
+            guard let bytes = try? await context.ask(id, .compareState, question.bytes, seconds: StateService.patience),
                 let answer = try? StateTable.read(answer: bytes)
             else { return false }
             if cursor == 0 {
                 // Offer own rows before received ones are merged, which would be offered back.
                 for rows in table.offers(for: answer, now: monotonicNanoseconds()) {
-                    _ = try? await node.ask(id, .offerState, rows, seconds: StateService.patience)
+                    _ = try? await context.ask(id, .offerState, rows, seconds: StateService.patience)
                 }
             }
             take(answer.rows)
@@ -261,25 +274,26 @@ final class StateService: Sendable {
         return true
     }
 
-    private func take(_ rows: [UInt8]) {
+    /// Merges rows of another node.
+    func take(_ rows: [UInt8]) {
         var news: Set<Simulation.Tag> = []
-        try? node.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
-        if !news.isEmpty { node.agent.stateChanged(news) }
+        try? context.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
+        if !news.isEmpty { context.agent.stateChanged(news) }
     }
 
     /// Answers another node's comparison request.
     func answer(_ bytes: [UInt8]) throws -> [UInt8] {
         var reader = ByteReader(bytes)
         let cursor: UInt64 = try reader.number()
-        return try node.agent.state.answer(try reader.data(), from: cursor, now: monotonicNanoseconds())
+        return try context.agent.state.answer(try reader.data(), from: cursor, now: monotonicNanoseconds())
     }
 
-    /// Merges rows that another node offers.
-    func take(offered rows: [UInt8]) { take(rows) }
+    // MARK: - Reports
 
-    /// Number of complete comparisons, and of those that found differences.
-    var comparisons: (compared: UInt64, differed: UInt64) { progress.withLock { ($0.compared, $0.differed) } }
-    /// Durations of complete comparisons.
-    var comparingTime: DurationCounts { progress.withLock { $0.took } }
-    var peers: [PeerID] { progress.withLock { Array($0.peers.keys) } }
+    var comparisons: (compared: UInt64, differed: UInt64, took: DurationCounts) {
+        progress.withLock { ($0.compared, $0.differed, $0.took) }
+    }
+    var journalStatus: JournalStatus? { journal.withLock { $0 }?.status }
+    func hasSecret(_ fingerprint: String) -> Bool { keys[fingerprint] != nil }
+    func origin(of peer: PeerID) -> UInt16 { Self.number(of: peer) }
 }

@@ -7,9 +7,8 @@ import Synchronization
 import Topology
 
 /// Configures this host's kernel interfaces to external VXLAN end points, and EVPN, according to the topology.
-final class VXLANService: Sendable {
-    /// Weak, because the thread of ``HostWatch`` outlives the node.
-    private weak let node: Node?
+final class VXLANService: NodeService {
+    private let context: NodeContext
     private let worker: SerialThread
     private let devices = Mutex(VXLANDevices())
     /// EVPN of this host; `nil` while no network uses it.
@@ -21,28 +20,37 @@ final class VXLANService: Sendable {
     private let failed = Mutex<(wanted: [String: VXLANDevices.Plan], retry: Retry)?>(nil)
     private static let longestPause = Duration.seconds(5)
 
-    init(_ node: Node) throws {
-        self.node = node
+    init(_ context: NodeContext) throws {
+        self.context = context
         worker = try SerialThread("sel-vxlan")
     }
 
+    func connect() { follow() }
+
+    func handle(_ event: NodeEvent) {
+        switch event {
+        case .topologyChanged, .linksChanged: follow()
+        // Another host announces the port's stations now.
+        case .stoppedCarrying(let path): gateway.withLock { $0 }?.forgetStations(at: path.vxlanInterface)
+        default: break
+        }
+    }
+
     /// Schedules an update, because the topology or interfaces changed.
-    func follow() {
-        guard let node else { return }
-        let isWanted = !node.replica.state.topology.ports.vxlans.isEmpty
+    private func follow() {
+        let isWanted = !context.replica.state.topology.ports.vxlans.isEmpty
         guard isUsed.withLock({ $0 }) || isWanted else { return }
         worker.add { [self] in update() }
     }
 
     private func update() {
-        guard let node else { return }
-        let topology = node.replica.state.topology
-        let evpn = EVPNPlan(topology, host: node.name)
-        tell(evpn, node)
+        let topology = context.replica.state.topology
+        let evpn = EVPNPlan(topology, host: context.name)
+        updateEVPN(evpn)
         var wanted: [String: VXLANDevices.Plan] = [:]
         var names: [String: PortPath] = [:]
         for path in topology.ports.vxlans {
-            guard let port = topology.ports[path], case .exterior(node.name, let interface) = port.attachment,
+            guard let port = topology.ports[path], case .exterior(context.name, let interface) = port.attachment,
                 let plan = VXLANDevices.Plan(port, topology)
             else { continue }
             wanted[interface] = plan
@@ -52,7 +60,7 @@ final class VXLANService: Sendable {
         let now = ContinuousClock.now
         let last = failed.withLock { $0?.wanted == wanted ? $0?.retry : nil }
         guard last?.isDue(now: now) ?? true else { return }
-        let others = Set(topology.evpnPorts(of: node.name).map(\.path.vxlanInterface))
+        let others = Set(topology.evpnPorts(of: context.name).map(\.path.vxlanInterface))
         let problems = devices.withLock { $0.set(wanted, others: others) }
         let first = problems.min { $0.key < $1.key }
         let reason = first.map { "\(names[$0.key]?.description ?? $0.key): \($0.value)" }
@@ -65,41 +73,32 @@ final class VXLANService: Sendable {
             }
         }
         isUsed.withLock { $0 = !wanted.isEmpty || evpn != nil }
-        node.replica.alarm("vxlan", reason)
+        context.replica.alarm("vxlan", reason)
     }
 
     /// Starts, updates or stops EVPN.
-    private func tell(_ plan: EVPNPlan?, _ node: Node) {
+    private func updateEVPN(_ plan: EVPNPlan?) {
         let old = gateway.withLock { $0 }
         guard let plan else {
             gateway.withLock { $0 = nil }
             old?.close()
-            return node.replica.alarm("evpn", nil)
+            return context.replica.alarm("evpn", nil)
         }
         if let old { return old.set(plan) }
         do {
             let new = try EVPNGateway(
-                plan, directory: node.configuration.directory.path + "/uplinks", say: node.say)
+                plan, directory: context.configuration.directory.path + "/uplinks", say: context.say)
             gateway.withLock { $0 = new }
-            node.replica.alarm("evpn", nil)
-        } catch { node.replica.alarm("evpn", "\(error)") }
+            context.replica.alarm("evpn", nil)
+        } catch { context.replica.alarm("evpn", "\(error)") }
     }
-
-    /// Withdraws the stations of a port that stopped carrying for its segment. Another host announces them now.
-    func carriesNoMore(_ path: PortPath) { gateway.withLock { $0 }?.forgetStations(at: path.vxlanInterface) }
 
     /// Status of EVPN; `nil` if it isn't used. Queries the daemon, which may block.
     func evpn() -> DaemonStatus? { gateway.withLock { $0 }?.status() }
 
     /// Stops EVPN and the thread. Interfaces to configured end points stay, so that the kernel forwards while the node is down.
-    func finish() {
-        worker.add { [self] in
-            let last = gateway.withLock { gateway in
-                defer { gateway = nil }
-                return gateway
-            }
-            last?.close()
-        }
+    func stop() {
+        worker.add { [self] in gateway.withLock { $0.take() }?.close() }
         worker.finish()
     }
 }

@@ -49,7 +49,6 @@ final class FlowNode {
             onNews: { tags in notes.messages.withLock { $0.append(.invalidate(tags)) } },
             onUnknown: { tags in notes.messages.withLock { $0.append(.unknown(tags)) } },
             onCompare: { peer in notes.toCompare.withLock { $0.append(peer) } },
-            onMembership: { peer, message in notes.members.withLock { $0.append((peer, message)) } },
             onPending: { notes.isPending.withLock { $0 = true } })
         let others = peers.filter { $0.value != host.id }
         thread = PacketThread(

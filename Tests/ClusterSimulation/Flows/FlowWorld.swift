@@ -204,7 +204,9 @@ package final class FlowWorld {
             guard let node = hosts[to].node, hosts[to].life == lives.to, node.lives[hosts[from].id] == lives.from else {
                 return
             }
-            node.replication.receive(bytes, from: hosts[from].id, now: now)
+            node.replication.receive(bytes, from: hosts[from].id, now: now) { peer, message in
+                node.notes.members.withLock { $0.append((peer, message)) }
+            }
             settle(to)
         case .tunnel(let to, let header, let frame):
             hosts[to].datapath.now = now

@@ -17,20 +17,6 @@ package struct TraceAnswer: Codable, Sendable {
     package var detours: [TraceDetour]
     /// Traces of the packets in `detours`, in order.
     package var next: [TraceAnswer] = []
-
-    package init(
-        host: String, revision: UInt64, steps: [[String]], verdict: String, match: [[String]], flow: String,
-        egress: [String], detours: [TraceDetour]
-    ) {
-        self.host = host
-        self.revision = revision
-        self.steps = steps
-        self.verdict = verdict
-        self.match = match
-        self.flow = flow
-        self.egress = egress
-        self.detours = detours
-    }
 }
 
 /// A packet that returns from a service to the virtual network.
@@ -39,9 +25,4 @@ package struct TraceDetour: Codable, Sendable {
     package var port: String
     /// The packet's bytes in hexadecimal.
     package var frame: String
-
-    package init(port: String, frame: String) {
-        self.port = port
-        self.frame = frame
-    }
 }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Gateway
+import Wire
 
 /// Status of a routing daemon on a node's host.
 package struct UplinkAnswer: Codable, Sendable, Equatable {
@@ -26,21 +28,6 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
         package var liveness: String?
         /// The reason why the session isn't established, or why it ended last.
         package var problem: String?
-
-        package init(
-            address: String, system: UInt32, state: String, sinceMilliseconds: UInt64?, received: Int, accepted: Int,
-            announced: Int, liveness: String?, problem: String?
-        ) {
-            self.address = address
-            self.system = system
-            self.state = state
-            self.sinceMilliseconds = sinceMilliseconds
-            self.received = received
-            self.accepted = accepted
-            self.announced = announced
-            self.liveness = liveness
-            self.problem = problem
-        }
     }
 
     /// The uplink's port, or ``evpn`` or ``underlay``.
@@ -53,16 +40,21 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
     package var announced: [String]
     package var problem: String?
     package var peers: [Peer]
+}
 
-    package init(
-        port: String, isRunning: Bool, failures: Int, routes: Int, announced: [String], problem: String?, peers: [Peer]
-    ) {
-        self.port = port
-        self.isRunning = isRunning
-        self.failures = failures
-        self.routes = routes
-        self.announced = announced
-        self.problem = problem
-        self.peers = peers
+extension UplinkAnswer {
+    package static func all(_ node: any ReportSource) async -> [UplinkAnswer] {
+        await node.daemons().sorted { $0.key < $1.key }.map { port, daemon in
+            let peers = daemon.peers.map { peer in
+                Peer(
+                    address: peer.address, system: peer.system, state: peer.state,
+                    sinceMilliseconds: peer.since.map { UInt64(max(0, $0)) * 1000 }, received: peer.received,
+                    accepted: peer.accepted, announced: peer.announced, liveness: peer.liveness, problem: peer.problem)
+            }
+            return UplinkAnswer(
+                port: port, isRunning: daemon.isRunning, failures: daemon.failures,
+                routes: daemon.routes ?? peers.map(\.accepted).reduce(0, +),
+                announced: daemon.announced.map(\.description), problem: daemon.problem, peers: peers)
+        }
     }
 }

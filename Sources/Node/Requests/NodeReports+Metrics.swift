@@ -1,31 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
 import Consensus
 import Datapath
 import FlowState
-// SPDX-License-Identifier: Apache-2.0
 import Founding
 import Gossip
 import Linux
 import Simulation
 import Store
-import Synchronization
 import Topology
 import Wire
 
 /// Metrics of the node in Prometheus format: for each limit its use and what was refused, and for each delay a histogram.
-extension Node {
+extension NodeReports {
     func metrics() async -> String {
         var text = MetricsText()
         text.gauge(
             "selvage_node_info", "The node's version and name.",
-            [.init(1, ("version", Founding.version), ("host", name), ("datapath", agent.datapath.kind.rawValue))])
+            [.init(1, ("version", Founding.version), ("host", agent.host), ("datapath", agent.datapath.kind.rawValue))])
         text.counter(
             "selvage_node_uptime_seconds_total", "Seconds since the node started.",
-            [
-                .init(Double(monotonicNanoseconds() - started) / 1e9)
-            ])
-        text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", follower.applied)
+            [.init(uptimeSeconds)])
+        text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", revision)
         await writeAgreement(&text)
         writePackets(&text)
         writeState(&text)
@@ -66,78 +63,37 @@ extension Node {
     }
 
     private func writePackets(_ text: inout MetricsText) {
-        let counters = agent.counters()
-        text.counter("selvage_packets_simulated_total", "Packets that were simulated.", counters.simulated)
+        let counts = PacketCounts(agent, try? agent.datapath.statistics())
+        counts.write(to: &text)
         text.counter(
             "selvage_packets_dropped_total", "Packets that the simulation dropped, by reason.",
-            counters.drops.sorted { $0.key.rawValue < $1.key.rawValue }.map {
+            counts.threads.drops.sorted { $0.key.rawValue < $1.key.rawValue }.map {
                 .init($0.value, ("reason", $0.key.rawValue))
             })
-        text.counter(
-            "selvage_flow_changes_total", "Changes to the flows of the datapath, by kind.",
-            [
-                .init(counters.installed, ("change", "installed")), .init(counters.replaced, ("change", "replaced")),
-                .init(counters.expired, ("change", "expired")), .init(counters.tableFull, ("change", "no room")),
-            ])
-        text.counter(
-            "selvage_packets_rate_limited_total", "Replies and errors over their rate limit.", counters.rateLimited)
-        text.counter(
-            "selvage_packets_parked_total", "Packets that had to wait for a neighbor's MAC, by outcome.",
-            [.init(counters.parked, ("outcome", "parked")), .init(counters.parkingFull, ("outcome", "no room"))])
-        text.counter(
-            "selvage_packets_stray_total", "Packets from tunnels, held because their port isn't bound here yet.",
-            counters.strays)
-        text.counter(
-            "selvage_packets_held_total", "Packets held for a query to other hosts, and released by an answer.",
-            [.init(counters.held, ("outcome", "held")), .init(counters.released, ("outcome", "known elsewhere"))])
         text.histogram(
             "selvage_packets_held_seconds", "Time that packets were held during queries to other hosts.",
-            [([], counters.heldTime)])
-        if let statistics = try? agent.datapath.statistics() {
-            text.gauge("selvage_datapath_flows", "Flows in the datapath.", statistics.flows)
-            text.gauge("selvage_datapath_masks", "Masks in the datapath.", statistics.masks)
-            text.counter(
-                "selvage_datapath_packets_total", "Packets of the datapath, by how they were handled.",
-                [
-                    .init(statistics.hits, ("outcome", "flow")), .init(statistics.misses, ("outcome", "simulation")),
-                    .init(statistics.lost, ("outcome", "lost")), .init(statistics.malformed, ("outcome", "malformed")),
-                ])
-            text.counter(
-                "selvage_datapath_requests_refused_total", "Requests that the datapath refused, by reason.",
-                [
-                    .init(statistics.refused, ("reason", "refused")),
-                    .init(statistics.overlapping, ("reason", "another flow holds its packets")),
-                    .init(statistics.lostRefusals, ("reason", "not heard for want of room")),
-                ])
-        }
-        if let exported = flowExporter.value?.counters {
-            text.counter(
-                "selvage_flow_records_total", "Flow records sent to collectors.", [.init(exported.flows)])
-            text.counter(
-                "selvage_flow_record_messages_total", "IPFIX messages sent to collectors.", [.init(exported.messages)])
-            text.counter(
-                "selvage_flow_records_lost_total", "Flow records and sampled packets that were lost.",
-                [.init(agent.recorder.lost)])
-        }
+            [([], counts.threads.heldTime)])
+        let exported = exporter.counters
+        text.counter("selvage_flow_records_total", "Flow records sent to collectors.", exported.flows)
+        text.counter("selvage_flow_record_messages_total", "IPFIX messages sent to collectors.", exported.messages)
+        text.counter(
+            "selvage_flow_records_lost_total", "Flow records and sampled packets that were lost.", agent.recorder.lost)
         let ports = (try? agent.ports()) ?? []
-        func label(_ port: PortReport) -> (String, String) {
-            ("port", port.bound?.description ?? describe(port.status.specification))
-        }
         text.counter(
             "selvage_port_received_bytes_total", "Bytes that came in by a port of the datapath.",
-            ports.map { .init($0.status.receivedBytes, label($0)) })
+            ports.map { .init($0.status.receivedBytes, ("port", $0.label)) })
         text.counter(
             "selvage_port_sent_bytes_total", "Bytes that went out by a port of the datapath.",
-            ports.map { .init($0.status.sentBytes, label($0)) })
+            ports.map { .init($0.status.sentBytes, ("port", $0.label)) })
         text.counter(
             "selvage_port_received_packets_total", "Packets that came in by a port of the datapath.",
-            ports.map { .init($0.status.receivedPackets, label($0)) })
+            ports.map { .init($0.status.receivedPackets, ("port", $0.label)) })
         text.counter(
             "selvage_port_sent_packets_total", "Packets that went out by a port of the datapath.",
-            ports.map { .init($0.status.sentPackets, label($0)) })
+            ports.map { .init($0.status.sentPackets, ("port", $0.label)) })
         text.counter(
             "selvage_port_lost_packets_total", "Packets that a port dropped on receipt, or could not send.",
-            ports.map { .init($0.status.receiveDrops &+ $0.status.sendErrors, label($0)) })
+            ports.map { .init($0.status.receiveDrops &+ $0.status.sendErrors, ("port", $0.label)) })
         // Add up all texts that a rule has had: a counter must not fall when the rule is changed.
         var rules: [[String]: (packets: UInt64, bytes: UInt64)] = [:]
         for report in agent.rules() {
@@ -146,7 +102,7 @@ extension Node {
                 before.packets &+ report.packets, before.bytes &+ report.bytes
             )
         }
-        let told = rules.sorted { $0.key.lexicographicallyPrecedes($1.key) }.prefix(Node.mostRuleMetrics)
+        let told = rules.sorted { $0.key.lexicographicallyPrecedes($1.key) }.prefix(Self.mostRuleMetrics)
         text.counter(
             "selvage_rule_packets_total", "Packets that a rule matched, counted on the host where they came in.",
             told.map { .init($0.value.packets, ("list", $0.key[0]), ("rule", $0.key[1])) })
@@ -160,26 +116,13 @@ extension Node {
 
     private func writeState(_ text: inout MetricsText) {
         let state = agent.state
-        let (connections, translations) = (state.connectionCount, state.translationCount)
         let pools = state.withPorts { $0.pools }
-        text.gauge(
-            "selvage_state_rows", "Rows of flow state on this host.",
-            [
-                .init(connections.count, ("kind", "connection")), .init(translations.count, ("kind", "translation")),
-                .init(state.count, ("kind", "learned")),
-            ])
         text.gauge(
             "selvage_state_rows_limit", "Limit of the rows of flow state.",
             [
                 .init(StateLimits.connections, ("kind", "connection")),
                 .init(StateLimits.translations, ("kind", "translation")),
                 .init(StateLimits.learnedEntries, ("kind", "learned")),
-            ])
-        text.counter(
-            "selvage_state_refused_total", "Rows refused because the table was full or the tenant's share was used up.",
-            [
-                .init(connections.refused, ("kind", "connection")),
-                .init(translations.refused, ("kind", "translation")), .init(state.refused, ("kind", "learned")),
             ])
         let (own, translated) = state.countsByTenant
         let topology = agent.topology
@@ -203,50 +146,16 @@ extension Node {
         text.gauge(
             "selvage_translation_ports_used", "Connections from this host that use a leased port.",
             pools.filter { !$0.blocks.isEmpty }.map { .init($0.used, ("address", $0.key.address.description)) })
-        text.counter(
-            "selvage_translation_ports_missed_total", "Packets for whose translation no leased port was free.",
-            state.withPorts { $0.shortages })
-        guard let journal = flowState.journal.withLock({ $0 })?.status else { return }
-        text.counter(
-            "selvage_journal_rows_total", "Rows for the journal, written or dropped.",
-            [.init(journal.written, ("outcome", "written")), .init(journal.dropped, ("outcome", "dropped"))])
-        text.gauge("selvage_journal_loaded_rows", "Rows restored from the journal at the start.", journal.loaded)
+        guard let journal = flowState.journalStatus else { return }
         text.gauge("selvage_journal_load_seconds", "Time it took to restore the journal.", [.init(journal.loadSeconds)])
         text.gauge(
             "selvage_journal_failed", "1 after writing the journal has failed.", journal.problem == nil ? 0 : 1)
     }
 
     private func writeReplication(_ text: inout MetricsText) {
-        let (told, sealed, compared) = (
-            flowState.replication.counters, flowState.port.counters, flowState.comparisons
-        )
-        text.counter(
-            "selvage_state_datagrams_total", "Datagrams that replicate flow state.",
-            [.init(sealed.sent, ("way", "sent")), .init(sealed.received, ("way", "received"))])
-        text.counter("selvage_state_told_bytes_total", "Bytes of rows sent to other nodes.", told.bytes)
-        text.counter(
-            "selvage_state_datagrams_dropped_total", "Datagrams of flow state that were dropped, by reason.",
-            [
-                .init(sealed.unsent, ("reason", "not sent")), .init(sealed.refused, ("reason", "by the kernel")),
-                .init(sealed.strangers, ("reason", "stranger")), .init(sealed.forged, ("reason", "forged")),
-                .init(sealed.replayed, ("reason", "replayed")),
-                .init(sealed.malformed &+ told.malformed, ("reason", "malformed")),
-            ])
-        text.counter("selvage_state_pushed_total", "Rows sent ahead of the packet that created them.", told.pushed)
-        text.counter(
-            "selvage_state_questions_total", "Queries between hosts for the connection of a packet.",
-            [
-                .init(told.wanted, ("outcome", "asked")), .init(told.found, ("outcome", "answered")),
-                .init(told.forgottenRequesters, ("outcome", "asker forgotten for want of room")),
-            ])
-        text.counter(
-            "selvage_state_compared_total", "Comparisons of flow state with other nodes.",
-            [
-                .init(compared.compared &- compared.differed, ("outcome", "equal")),
-                .init(compared.differed, ("outcome", "differed")),
-            ])
+        ReplicationCounts(flowState).write(to: &text)
         text.histogram(
-            "selvage_state_comparing_seconds", "Duration of the comparisons.", [([], flowState.comparingTime)])
+            "selvage_state_comparing_seconds", "Duration of the comparisons.", [([], flowState.comparisons.took)])
         var peers: [(name: String, status: ChannelStatus)] = []
         for record in replica.state.nodes.values.sorted(by: { $0.name < $1.name }) {
             guard let status = flowState.replication.status(of: PeerID(record.id.value)) else { continue }
@@ -301,7 +210,7 @@ extension Node {
         text.gauge(
             "selvage_learned_routes", "Destinations that a router learned from all its uplinks.",
             agent.learnedRoutes.sorted { $0.key < $1.key }.map { .init($0.value, ("router", $0.key.description)) })
-        let uplinks = await gatewayService.value?.uplinks() ?? []
+        let uplinks = await UplinkAnswer.all(self)
         text.gauge(
             "selvage_uplink_routes", "Destinations that an uplink of this host learned.",
             uplinks.map { .init($0.routes, ("port", $0.port)) })

@@ -59,7 +59,7 @@ package struct MetricsText: Sendable {
         }
     }
 
-    private mutating func family(_ name: String, _ type: String, _ help: String, _ samples: [Sample]) {
+    mutating func family(_ name: String, _ type: String, _ help: String, _ samples: [Sample]) {
         if samples.isEmpty { return }
         head(name, type, help)
         for sample in samples { line(name, sample.labels, sample.value) }

@@ -19,7 +19,7 @@ enum PeerMethod: UInt8 {
     case authorityKey = 4
     /// Transfer leadership: id of the new leader -> empty.
     case transfer = 5
-    /// Answer a diagnostic tool: JSON of ``NodeRequest`` -> JSON of ``NodeResponse``.
+    /// Answer a diagnostic tool: request of a ``NodeQuestion`` -> its response.
     case tool = 6
     /// Digests of the cluster's state: empty -> version of the digest, then a list of log index and digest.
     case digests = 7
@@ -37,16 +37,7 @@ enum PeerMethod: UInt8 {
     case hasStateSecret = 13
 }
 
-/// The leader's view of another node.
-struct PeerKnowledge: Codable, Sendable {
-    /// Last log index that the node is known to have stored.
-    var match: UInt64?
-    /// Seconds since the leader last received something from the node.
-    var silenceSeconds: Double?
-    var replication: String?
-}
-
-extension Node {
+extension NodeResponder {
     func answer(_ node: NodeID, _ method: UInt8, _ bytes: [UInt8]) async throws -> [UInt8] {
         switch PeerMethod(rawValue: method) {
         case .await:
@@ -54,7 +45,7 @@ extension Node {
             let revision: UInt64 = try reader.number()
             let milliseconds: UInt32 = try reader.number()
             return [await follower.wait(for: revision, seconds: Double(milliseconds) / 1000) ? 1 : 0]
-        case .knowledge: return Array(try JSONEncoder().encode(try await knowledge()))
+        case .knowledge: return Array(try JSONEncoder().encode(try await PeerKnowledge.all(replica.status())))
         case .sign:
             guard let record = replica.state.nodes[node] else {
                 throw StoreRefusal.refused("node \(node) is none of this cluster", "let it join")
@@ -74,9 +65,7 @@ extension Node {
             var reader = ByteReader(bytes)
             try await replica.transfer(to: NodeID(try reader.number()))
             return []
-        case .tool:
-            let request = try JSONDecoder().decode(NodeRequest.self, from: Data(bytes))
-            return Array(try JSONEncoder().encode(await answer(request)))
+        case .tool: return try await Questions.answer(forwarded: bytes, on: reports)
         case .digests:
             var out = ByteWriter()
             out.number(StateDigest.version)
@@ -89,7 +78,7 @@ extension Node {
         case .trusts: return [certificates.trusts(String(decoding: bytes, as: UTF8.self)) ? 1 : 0]
         case .compareState: return try flowState.answer(bytes)
         case .offerState:
-            flowState.take(offered: bytes)
+            flowState.take(bytes)
             return []
         case .stateSecret:
             guard replica.state.nodes[node] != nil,
@@ -101,42 +90,11 @@ extension Node {
         }
     }
 
-    func ask(_ node: NodeID, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 3) async throws -> [UInt8] {
-        try await replica.request(node, method: method.rawValue, bytes, timeout: .seconds(seconds))
-    }
-
-    /// This node's view of the others. Values are `nil` unless it leads.
-    func knowledge() async throws -> [String: PeerKnowledge] {
-        var result: [String: PeerKnowledge] = [:]
-        for peer in try await replica.status().peers {
-            result[peer.id.description] = PeerKnowledge(
-                match: peer.match, silenceSeconds: peer.silenceSeconds, replication: peer.replication)
-        }
-        return result
-    }
-
     /// The leader's view of the other nodes; `nil` if no leader answers.
     func leaderKnowledge() async -> [String: PeerKnowledge]? {
         guard let leader = replica.agreement.leader else { return nil }
-        if leader == replica.id { return try? await knowledge() }
-        guard let bytes = try? await ask(leader, .knowledge, seconds: 2) else { return nil }
+        if leader == replica.id { return try? await PeerKnowledge.all(replica.status()) }
+        guard let bytes = try? await context.ask(leader, .knowledge, seconds: 2) else { return nil }
         return try? JSONDecoder().decode([String: PeerKnowledge].self, from: Data(bytes))
-    }
-
-    /// Has a certificate signed, by this node if it has the authority's key, otherwise by a voter.
-    func requestCertificate(_ request: CertificateRequest) async throws -> Certificate {
-        let state = replica.state
-        if let record = state.nodes[replica.id], try certificates.signer(state) != nil {
-            return try certificates.sign(request, for: record, state)
-        }
-        var failure: any Error = StoreRefusal.noQuorum("no voter answers")
-        for node in state.nodes.values.sorted(by: { $0.id < $1.id }) where node.role == .voter && node.id != replica.id
-        {
-            do {
-                let bytes = try await ask(node.id, .sign, Array(request.pem.utf8))
-                return try Certificate(pem: String(decoding: bytes, as: UTF8.self))
-            } catch { failure = error }
-        }
-        throw failure
     }
 }

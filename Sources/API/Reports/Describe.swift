@@ -59,3 +59,8 @@ func describe(_ specification: PortSpecification) -> String {
         }
     }
 }
+
+extension PortReport {
+    /// The virtual port, or else the interface or tunnel.
+    package var label: String { bound?.description ?? describe(status.specification) }
+}

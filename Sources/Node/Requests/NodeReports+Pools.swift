@@ -8,7 +8,7 @@ import Topology
 import Wire
 
 /// Health and connection counts of pool members.
-extension Node {
+extension NodeReports {
     func members(of name: String) -> [MemberAnswer] {
         let topology = replica.state.topology
         guard let path = DevicePath(name), let pool = topology.pools[path] else { return [] }
@@ -34,7 +34,7 @@ extension Node {
                 continue
             }
             for range in virtual.ports.sorted() where range.last >= range.first {
-                for asked in Int(range.first)...Int(range.last) where ports.count < Node.countedPorts {
+                for asked in Int(range.first)...Int(range.last) where ports.count < Self.countedPorts {
                     ports.insert(UInt32(virtual.ipProtocol) << 16 | UInt32(asked))
                 }
             }

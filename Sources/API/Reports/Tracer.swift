@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
 import Agent
 import Datapath
 import Simulation
+import TLS
 import Topology
 import Wire
 
@@ -10,49 +10,49 @@ import Wire
 struct Tracer {
     let agent: Agent
 
-    func trace(port portText: String, packet packetText: String) -> NodeResponse {
+    func trace(port portText: String, packet packetText: String) throws(APIError) -> TraceAnswer {
         let topology = agent.topology
         guard let path = PortPath(portText), let port = topology.ports[path] else {
-            return .failure("\(portText): no such port; selvage topology lists them")
+            throw .unanswerable("\(portText): no such port; selvage topology lists them")
         }
         guard case .exterior(let host, _) = port.attachment else {
-            return .failure(
+            throw .unanswerable(
                 "\(path): packets start at machines' ports; this one is \(port.attachment == .none ? "not attached" : "inside the network")"
             )
         }
         guard host == agent.host else {
-            return .failure("\(path): is on host \(host); ask the node there")
+            throw .unanswerable("\(path): is on host \(host); ask the node there")
         }
         if packetText.hasPrefix("frame ") {
             guard let frame = Tracer.bytes(packetText.dropFirst("frame ".count)) else {
-                return .failure(
+                throw .unanswerable(
                     "\(path): not a frame: write \(Tracer.lengths.lowerBound) to \(Tracer.lengths.upperBound) bytes in hexadecimal"
                 )
             }
-            return trace(frame, path, topology)
+            return try trace(frame, path, topology)
         }
         let description: PacketDescription
         do {
             description = try PacketDescription(parsing: packetText)
         } catch {
-            return .failure(error.description)
+            throw .unanswerable(error.description)
         }
         guard let source = description.source ?? sourceAddress(of: port, for: description.destination) else {
-            return .failure("\(path): the port has no address; add \"from ADDRESS\" to the packet")
+            throw .unanswerable("\(path): the port has no address; add \"from ADDRESS\" to the packet")
         }
         let frame = description.frame(
             etherSource: description.etherSource ?? port.mac,
             etherDestination: description.etherDestination
                 ?? nextHopMAC(of: port, for: description.destination, topology),
             source: source)
-        return trace(frame, path, topology)
+        return try trace(frame, path, topology)
     }
 
-    private func trace(_ frame: [UInt8], _ path: PortPath, _ topology: Topology) -> NodeResponse {
+    private func trace(_ frame: [UInt8], _ path: PortPath, _ topology: Topology) throws(APIError) -> TraceAnswer {
         guard let verdict = agent.trace(frame, at: path) else {
-            return .failure("\(path): not in this host's current topology")
+            throw .unanswerable("\(path): not in this host's current topology")
         }
-        return .trace(answer(verdict, frame, path, topology))
+        return answer(verdict, frame, path, topology)
     }
 
     /// Accepted lengths of frames, bytes.
@@ -148,10 +148,8 @@ struct Tracer {
     /// Packets that come back from services. The API has the hosts of these ports continue the trace.
     private func detours(_ verdict: Verdict, _ frame: [UInt8]) -> [TraceDetour] {
         verdict.detours.map { detour in
-            let bytes = verdict.frame(frame, leavingAs: detour.header)
-            return TraceDetour(
-                port: detour.back.description,
-                frame: bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined())
+            TraceDetour(
+                port: detour.back.description, frame: hexadecimal(verdict.frame(frame, leavingAs: detour.header)))
         }
     }
 

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+import Consensus
+import Gossip
+import Linux
+import Store
+import Topology
+
+/// The cluster's status as seen by one node.
+package struct ClusterAnswer: Codable, Sendable {
+    package var cluster: String
+    package var name: String
+    /// Name of the responding node.
+    package var node: String
+    package var leader: String?
+    /// The Raft term.
+    package var term: UInt64
+    /// Index of the last entry in this node's log.
+    package var lastIndex: UInt64
+    /// Index of the first entry that this node's log still holds.
+    package var firstIndex: UInt64
+    /// Entries up to this index are committed.
+    package var commitIndex: UInt64
+    /// Index of the last entry applied to this node's state.
+    package var appliedIndex: UInt64
+    /// Topology revision.
+    package var revision: UInt64
+    /// Digest of this node's state. Equal on all nodes with the same `appliedIndex`.
+    package var digest: String
+    /// Whether a change of voters is in progress.
+    package var isChanging: Bool
+    /// Number of further voters that can fail before the cluster loses its quorum.
+    package var failureTolerance: Int
+    /// Median duration of recent log writes.
+    package var writeMedianMilliseconds: Double?
+    /// 99th percentile of recent log writes.
+    package var writeP99Milliseconds: Double?
+    /// Seconds without a leader. `nil` if there is one.
+    package var leaderlessSeconds: Double?
+    /// Frames to other nodes that were dropped because a queue was full.
+    package var droppedFrames: UInt64
+    /// Connections from other nodes that were rejected.
+    package var refusedConnections: UInt64
+    /// Reasons of recent rejections.
+    package var refusals: [String]
+    /// Problems that need an operator's attention.
+    package var alarms: [String]
+    /// Sorted by name.
+    package var nodes: [NodeAnswer]
+    /// The newest command format that the cluster logs. `nil` from nodes before 0.3.0.
+    package var format: Int?
+    /// Remaining steps of an upgrade. `nil` if it is finished.
+    package var upgrade: String?
+}
+
+extension ClusterAnswer {
+    /// - Parameter known: the leader's view of the nodes, by id; `nil` if no leader answers.
+    package init(
+        cluster: String, name: String, node: String, _ status: ReplicaStatus, _ state: ClusterState,
+        known: [String: PeerKnowledge]?, membership: Membership, upgrade: String?
+    ) {
+        let leader = status.agreement.leader
+        let nodes = state.nodes.values.sorted { $0.name < $1.name }.map { node in
+            NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
+        }
+        let voters = status.members.voters
+        let alive = nodes.filter { $0.role == "voter" && $0.status != "down" }.count
+        let majority = voters.count / 2 + 1
+        self.init(
+            cluster: cluster, name: name, node: node,
+            leader: leader.map { state.nodes[$0]?.name ?? "node \($0)" }, term: status.agreement.term,
+            lastIndex: status.last.index, firstIndex: status.first, commitIndex: status.commit,
+            appliedIndex: status.applied, revision: state.topology.revision, digest: state.digest.description,
+            isChanging: status.members.isJoint, failureTolerance: leader == nil ? 0 : max(0, alive - majority),
+            writeMedianMilliseconds: status.writeLatency?.median, writeP99Milliseconds: status.writeLatency?.p99,
+            leaderlessSeconds: status.leaderlessSeconds, droppedFrames: status.counters.dropped,
+            refusedConnections: status.counters.refused + status.counters.turnedAway, refusals: status.refusals,
+            alarms: status.alarms, nodes: nodes, format: Int(state.format), upgrade: upgrade)
+    }
+}
+
+/// Status of a cluster node.
+package struct NodeAnswer: Codable, Sendable {
+    package var name: String
+    package var id: String
+    /// Current Raft role: `voter`, `learner`, `joining`, `leaving`, or `none` if the node isn't a member yet.
+    package var role: String
+    /// Configured role: `voter` or `learner`.
+    package var wanted: String
+    package var isLeader: Bool
+    /// `up`, `down`, or `unknown` if the responding node can't tell.
+    package var status: String
+    /// Address for other nodes, as `address:port`.
+    package var peerAddress: String
+    /// Address of the HTTP API, as `address:port`.
+    package var apiAddress: String
+    /// Version of the node's program.
+    package var version: String
+    /// Last log index at which the node's log matches the leader's. `nil` if the leader doesn't answer.
+    package var matchIndex: UInt64?
+    /// Seconds since the leader last received a message from the node. `nil` if the leader doesn't answer.
+    package var lastContactSeconds: Double?
+    /// State of log replication to the node. `nil` if the leader doesn't answer.
+    package var replication: String?
+    /// The reason why the responding node can't reach this one.
+    package var problem: String?
+    /// RFC 3339.
+    package var certificateExpires: String
+    /// Membership state at the responding node: `alive`, `suspect`, `dead` or `left`. `nil` for the responding node itself.
+    package var gossip: String?
+    /// Seconds since the last change of `gossip`.
+    package var gossipSeconds: Double?
+}
+
+extension NodeAnswer {
+    fileprivate init(
+        _ node: NodeRecord, _ status: ReplicaStatus, _ membership: Membership, _ known: PeerKnowledge?,
+        hasKnowledge: Bool
+    ) {
+        let role: String
+        switch status.members.role(of: node.id) {
+        case .voter?: role = "voter"
+        case .learner?: role = "learner"
+        case .joining?: role = "joining"
+        case nil: role = status.members.outgoing.contains(node.id) ? "leaving" : "none"
+        }
+        let peer = status.peers.first { $0.id == node.id }
+        let isLeader = node.id == status.agreement.leader
+        var health = "unknown"
+        if node.id == status.id || isLeader {
+            health = "up"
+        } else if let silence = known?.silenceSeconds {
+            health = silence < PeerKnowledge.downSeconds ? "up" : "down"
+        } else if !hasKnowledge, let peer {
+            health = peer.isConnected ? "up" : "down"
+        }
+        self.init(
+            name: node.name, id: node.id.description, role: role, wanted: node.role.word, isLeader: isLeader,
+            status: health, peerAddress: node.peerAddress, apiAddress: node.apiAddress, version: node.version,
+            matchIndex: isLeader ? nil : known?.match, lastContactSeconds: isLeader ? nil : known?.silenceSeconds,
+            replication: isLeader ? nil : known?.replication, problem: health == "up" ? nil : peer?.problem,
+            certificateExpires: rfc3339(node.certificate.notAfter))
+        if let heard = membership.state(of: PeerID(node.id.value)) {
+            let now = monotonicNanoseconds()
+            gossip = heard.state.word
+            gossipSeconds = now > heard.since ? Double(now - heard.since) / 1e9 : 0
+        }
+    }
+}
+
+/// The leader's view of another node.
+package struct PeerKnowledge: Codable, Sendable {
+    /// Last log index that the node is known to have stored.
+    package var match: UInt64?
+    /// Seconds since the leader last received something from the node.
+    package var silenceSeconds: Double?
+    package var replication: String?
+
+    /// Time without contact to the leader after which a node counts as down, seconds.
+    package static let downSeconds = 2.0
+
+    /// A node's view of the others, by id. Values are `nil` unless it leads.
+    package static func all(_ status: ReplicaStatus) -> [String: PeerKnowledge] {
+        status.peers.reduce(into: [:]) {
+            $0[$1.id.description] = Self(
+                match: $1.match, silenceSeconds: $1.silenceSeconds, replication: $1.replication)
+        }
+    }
+}

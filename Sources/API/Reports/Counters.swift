@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Datapath
+import FlowState
+import Gossip
+import Simulation
+
+/// Counters of forwarding, which `selvage datapath` shows.
+package struct PacketCounts: Counts {
+    package let threads: AgentTotals
+    private let datapath: DatapathStatistics?
+    private let state: StateTable
+
+    package init(_ agent: Agent, _ datapath: DatapathStatistics?) {
+        (threads, self.datapath, state) = (agent.counters(), datapath, agent.state)
+    }
+
+    private static let packets = Metric.by(
+        "outcome", "selvage_datapath_packets_total", "Packets of the datapath, by how they were handled.")
+    private static let requests = Metric.by(
+        "reason", "selvage_datapath_requests_refused_total", "Requests that the datapath refused, by reason.")
+    private static let changes = Metric.by(
+        "change", "selvage_flow_changes_total", "Changes to the flows of the datapath, by kind.")
+    private static let held = Metric.by(
+        "outcome", "selvage_packets_held_total", "Packets held for a query to other hosts, and released by an answer.")
+    private static let parked = Metric.by(
+        "outcome", "selvage_packets_parked_total", "Packets that had to wait for a neighbor's MAC, by outcome.")
+    private static let stored = Metric.by("kind", "selvage_state_rows", "Rows of flow state on this host.")
+    private static let refused = Metric.by(
+        "kind", "selvage_state_refused_total",
+        "Rows refused because the table was full or the tenant's share was used up.")
+
+    package static let counters: [Counter<Self>] = [
+        Counter("flow hits", { $0.datapath?.hits }, packets("flow")),
+        Counter("flow misses", { $0.datapath?.misses }, packets("simulation")),
+        Counter("upcalls lost", { $0.datapath?.lost }, packets("lost")),
+        Counter("upcall overflows", { $0.datapath?.overflows }, help: "Times that the queue of upcalls overflowed."),
+        Counter("malformed", { $0.datapath?.malformed }, packets("malformed")),
+        Counter("held for state", { $0.threads.held }, held("held")),
+        Counter("known elsewhere", { $0.threads.released }, held("known elsewhere")),
+        Counter(
+            "held for a port that may come", { $0.threads.strays },
+            Metric("selvage_packets_stray_total", "Packets from tunnels, held because their port isn't bound here yet.")
+        ),
+        Counter("refused", { $0.datapath?.refused }, requests("refused")),
+        Counter(nil, { $0.datapath?.overlapping }, requests("another flow holds its packets")),
+        Counter(nil, { $0.datapath?.lostRefusals }, requests("not heard for want of room")),
+        Counter(nil, { UInt64($0.state.count) }, stored("learned")),
+        Counter("not learned, full", { $0.state.refused }, refused("learned")),
+        Counter("flows", { $0.datapath?.flows }, Metric("selvage_datapath_flows", "Flows in the datapath.")),
+        Counter("masks", { $0.datapath?.masks }, Metric("selvage_datapath_masks", "Masks in the datapath.")),
+        Counter(
+            "simulated", { $0.threads.simulated },
+            Metric("selvage_packets_simulated_total", "Packets that were simulated.")),
+        Counter("installed", { $0.threads.installed }, changes("installed")),
+        Counter("replaced", { $0.threads.replaced }, changes("replaced")),
+        Counter("expired", { $0.threads.expired }, changes("expired")),
+        Counter("parked", { $0.threads.parked }, parked("parked")),
+        Counter("parking full", { $0.threads.parkingFull }, parked("no room")),
+        Counter("flow table full", { $0.threads.tableFull }, changes("no room")),
+        Counter(
+            "rate limited", { $0.threads.rateLimited },
+            Metric("selvage_packets_rate_limited_total", "Replies and errors over their rate limit.")),
+        Counter("from unbound ports", { $0.threads.unbound }, help: "Packets from interfaces without a virtual port."),
+        Counter("connections", { UInt64($0.state.connectionCount.count) }, stored("connection")),
+        Counter("connections refused, full", { $0.state.connectionCount.refused }, refused("connection")),
+        Counter("translations", { UInt64($0.state.translationCount.count) }, stored("translation")),
+        Counter("translations refused, full", { $0.state.translationCount.refused }, refused("translation")),
+        Counter(
+            "ports not found at once", { $0.state.withPorts { $0.shortages } },
+            Metric("selvage_translation_ports_missed_total", "Packets for whose translation no leased port was free.")),
+        Counter("rules logged", { $0.threads.logged }, help: "Log lines that rules wrote."),
+        Counter(
+            "rules not logged, too many", { $0.threads.unlogged }, help: "Log lines over the rate limit of their rule."),
+    ]
+}
+
+/// Counters of the replication of flow state, which `selvage state peers` shows.
+package struct ReplicationCounts: Counts {
+    private let port: StatePortCounters
+    private let replication: ReplicationCounters
+    private let compared: UInt64
+    private let differed: UInt64
+    let journal: JournalStatus?
+
+    package init(_ source: any ReplicationSource) {
+        (port, replication, journal) = (source.port.counters, source.replication.counters, source.journalStatus)
+        (compared, differed, _) = source.comparisons
+    }
+
+    private static let datagrams = Metric.by(
+        "way", "selvage_state_datagrams_total", "Datagrams that replicate flow state.")
+    private static let dropped = Metric.by(
+        "reason", "selvage_state_datagrams_dropped_total", "Datagrams of flow state that were dropped, by reason.")
+    private static let queries = Metric.by(
+        "outcome", "selvage_state_questions_total", "Queries between hosts for the connection of a packet.")
+    private static let comparisons = Metric.by(
+        "outcome", "selvage_state_compared_total", "Comparisons of flow state with other nodes.")
+    private static let journalRows = Metric.by(
+        "outcome", "selvage_journal_rows_total", "Rows for the journal, written or dropped.")
+
+    package static let counters: [Counter<Self>] = [
+        Counter("datagrams sent", { $0.port.sent }, datagrams("sent")),
+        Counter("not sent", { $0.port.unsent }, dropped("not sent")),
+        Counter("datagrams received", { $0.port.received }, datagrams("received")),
+        Counter("dropped by the kernel, strangers' or without room", { $0.port.refused }, dropped("by the kernel")),
+        Counter("of strangers", { $0.port.strangers }, dropped("stranger")),
+        Counter("forged", { $0.port.forged }, dropped("forged")),
+        Counter("replayed", { $0.port.replayed }, dropped("replayed")),
+        Counter("malformed", { $0.port.malformed &+ $0.replication.malformed }, dropped("malformed")),
+        Counter(
+            "bytes told", { $0.replication.bytes },
+            Metric("selvage_state_told_bytes_total", "Bytes of rows sent to other nodes.")),
+        Counter(
+            "pushed ahead of a packet", { $0.replication.pushed },
+            Metric("selvage_state_pushed_total", "Rows sent ahead of the packet that created them.")),
+        Counter("asked others for a packet", { $0.replication.wanted }, queries("asked")),
+        Counter("asked by others, and known", { $0.replication.found }, queries("answered")),
+        Counter(
+            "askers forgotten for want of room", { $0.replication.forgottenRequesters },
+            queries("asker forgotten for want of room")),
+        Counter("tables compared", { $0.compared }, help: "Completed comparisons of flow state with other nodes."),
+        Counter(nil, { $0.compared &- $0.differed }, comparisons("equal")),
+        Counter("of those differed", { $0.differed }, comparisons("differed")),
+        Counter(
+            "journal rows read", { $0.journal.map { UInt64($0.loaded) } },
+            Metric("selvage_journal_loaded_rows", "Rows restored from the journal at the start.")),
+        Counter("journal rows written", { $0.journal?.written }, journalRows("written")),
+        Counter("journal rows dropped", { $0.journal?.dropped }, journalRows("dropped")),
+    ]
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import FoundationEssentials
+import Gateway
+import Store
+import Topology
+
+/// The diagnostic questions that nodes answer. Endpoints, their OpenAPI description, forwarding between nodes and the client's calls
+/// follow from these declarations.
+package enum Questions {
+    package static let status = NodeQuestion("status", "Status of a node: datapath, ports, problems.") { node, _ in
+        await StatusAnswer(node)
+    }
+    package static let flows = NodeQuestion("flows", "The installed flows, with their packets and bytes.") { node, _ in
+        FlowAnswer.all(node.agent)
+    }
+    package static let datapath = NodeQuestion("datapath", "Ports, counters, and reasons of dropped packets.") {
+        node, _ in
+        try DatapathAnswer(node.agent)
+    }
+    package static let state = NodeQuestion(
+        "state", "Connections that a node knows, up to 1,000.",
+        ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."]
+    ) { StateAnswer($0.agent, matching: $1["matching"]) }
+    package static let replication = NodeQuestion(
+        "replication", "Replication of flow state between a node and the others."
+    ) { node, _ in ReplicationAnswer(node) }
+    package static let tunnels = NodeQuestion(
+        "tunnels", "Status of the tunnels from a node's host to the other hosts."
+    ) { node, _ in TunnelAnswer.all(node.agent) }
+    package static let uplinks = NodeQuestion("uplinks", "Uplinks of a node's host, and their BGP sessions.") {
+        node, _ in
+        await UplinkAnswer.all(node)
+    }
+    package static let rules = NodeQuestion(
+        "rules", "Packets that matched rules of chains, security groups and translations since a node started.",
+        ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."]
+    ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
+    package static let trace = NodeQuestion(
+        "trace", "Trace a simulated packet step by step. Nothing is sent.",
+        [
+            "port": "The port where the packet arrives, `tenant/device/port`.",
+            "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
+        ]
+    ) { try Tracer(agent: $0.agent).trace(port: $1["port"] ?? "", packet: $1["packet"] ?? "") }
+    static let metrics = NodeQuestion(
+        "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops."
+    ) { node, _ in await node.metrics() }
+
+    /// Questions whose endpoint is the usual one. ``NodeEndpoints`` adapts those of `trace` and `metrics`.
+    static let plain: [any AnyQuestion] = [status, flows, datapath, state, replication, tunnels, uplinks, rules]
+
+    /// Answers a question that another node forwarded.
+    package static func answer(forwarded bytes: [UInt8], on node: any ReportSource) async throws -> [UInt8] {
+        let request = try JSONDecoder().decode([String: [String: String]].self, from: Data(bytes))
+        for question in plain + [trace, metrics] {
+            if let arguments = request[question.name] { return try await question.response(arguments, on: node) }
+        }
+        throw StoreRefusal.refused("this version doesn't know that question", "upgrade the node")
+    }
+}
+
+/// The parts of a node that answers are made from.
+package protocol ReportSource: Sendable {
+    var agent: Agent { get }
+    var replica: Replica { get }
+    var flowState: any ReplicationSource { get }
+    /// Topology revision that the node forwards by.
+    var revision: UInt64 { get }
+    var uptimeSeconds: Double { get }
+    /// Reasons why the cluster refused to store the MACs of machines.
+    var machineProblems: [PortPath: String] { get }
+
+    /// The host's routing daemons, by ``UplinkAnswer/port``.
+    func daemons() async -> [String: DaemonStatus]
+    func members(of pool: String) -> [MemberAnswer]
+    func metrics() async -> String
+}
+
+/// A ``NodeQuestion`` without the type of its answer.
+protocol AnyQuestion: Sendable {
+    var name: String { get }
+    func endpoint(of node: any NodeInterface) -> Endpoint
+    func response(_ arguments: [String: String], on node: any ReportSource) async throws -> [UInt8]
+}
+
+/// A diagnostic question, and how a node answers it. Questions change nothing.
+package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
+    let name: String
+    private let summary: String
+    /// Names and descriptions.
+    private let parameters: KeyValuePairs<String, String>
+    private let answer: @Sendable (any ReportSource, [String: String]) async throws -> Answer
+
+    init(
+        _ name: String, _ summary: String, _ parameters: KeyValuePairs<String, String> = [:],
+        answer: @escaping @Sendable (any ReportSource, _ arguments: [String: String]) async throws -> Answer
+    ) {
+        (self.name, self.summary, self.parameters, self.answer) = (name, summary, parameters, answer)
+    }
+
+    var path: String { "/v1/node/\(name)" }
+
+    func endpoint(of node: any NodeInterface) -> Endpoint {
+        Endpoint(
+            method: .get, path: path, id: "node-\(name)", tag: "node", summary: summary, access: .operator,
+            parameters: parameters.map { .query($0.key, .string(), $0.value) }
+                + [.query("host", .string(), "Query the node of this host. Default: this node.")],
+            // The answer isn't specified: it is meant for Selvage's own tools and may grow.
+            answers: [.init(status: 200, text: "The answer.", schema: .any)], problems: [404, 502, 503]
+        ) { call in try .json(try await ask(node, call.query, host: call.query["host"])) }
+    }
+
+    /// Answers on this node, or has the node of `host` answer.
+    func ask(_ node: any NodeInterface, _ arguments: [String: String] = [:], host: String?) async throws -> Answer {
+        if let host, host != node.name {
+            return try read(response: try await node.forward(try request(arguments), to: host))
+        }
+        do { return try await answer(node.reports, arguments) } catch { throw APIError.unanswerable("\(error)") }
+    }
+
+    // Nodes of all versions send each other `{"NAME": ARGUMENTS}`, and answer `{"NAME": {"_0": ANSWER}}` or
+    // `{"failure": {"_0": REASON}}`.
+
+    func request(_ arguments: [String: String]) throws -> [UInt8] {
+        let own = arguments.filter { argument in parameters.contains { $0.key == argument.key } }
+        return Array(try JSONEncoder().encode([name: own]))
+    }
+
+    func response(_ arguments: [String: String], on node: any ReportSource) async throws -> [UInt8] {
+        do { return Array(try JSONEncoder().encode([name: ["_0": try await answer(node, arguments)]])) } catch {
+            return Array(try JSONEncoder().encode(["failure": ["_0": "\(error)"]]))
+        }
+    }
+
+    func read(response bytes: [UInt8]) throws -> Answer {
+        func value<Value: Decodable>(_ key: String, _: Value.Type) -> Value? {
+            (try? JSONDecoder().decode([String: [String: Value]].self, from: Data(bytes)))?[key]?["_0"]
+        }
+        if let answer = value(name, Answer.self) { return answer }
+        if let reason = value("failure", String.self) { throw APIError.unanswerable(reason) }
+        throw APIError(502, "node", "The node can't answer that", "it is of another version: upgrade it")
+    }
+}
+
+extension APIError {
+    static func unanswerable(_ reason: String) -> APIError {
+        .init(422, "invalid", "The node can't answer that", reason)
+    }
+}
+
+extension APIClient {
+    /// Asks the connected node, or through it the node of `host`. Arguments that are `nil` are left out.
+    package func ask<Answer>(
+        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], host: String? = nil
+    ) async throws -> Answer {
+        var query = arguments.compactMapValues(\.self)
+        query["host"] = host
+        return try await value("GET", question.path, query: query.map { ($0.key, $0.value) })
+    }
+}

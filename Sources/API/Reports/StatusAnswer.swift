@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Datapath
+import Glibc
+import Store
+import Topology
+
+/// Status of a node.
+package struct StatusAnswer: Codable, Sendable {
+    package var host: String
+    /// Topology revision that the node forwards by.
+    package var revision: UInt64
+    /// Seconds without a leader: the topology may be stale. `nil` if there is a leader.
+    package var staleSeconds: Double?
+    /// `kernel` or `userspace`.
+    package var datapath: String
+    /// Process id in the node's own PID namespace.
+    package var processID: Int32
+    package var uptimeSeconds: Double
+    package var ports: [Binding]
+    /// Current problems, for display.
+    package var problems: [String]
+
+    /// A virtual port that belongs on this host.
+    package struct Binding: Codable, Sendable {
+        package var port: String
+        package var interface: String
+        package var isBound: Bool
+        package var problem: String?
+        /// The reason why frames of the port's machine are dropped, if they are.
+        package var warning: String?
+    }
+}
+
+extension StatusAnswer {
+    init(_ node: any ReportSource) async {
+        let (agent, replica) = (node.agent, try? await node.replica.status())
+        let ofSources = node.machineProblems.merging(agent.spoofedSources()) { _, dropped in dropped }
+        let ofPorts = ((try? agent.ports()) ?? []).compactMap { port in
+            port.bound.flatMap { path in port.status.warning.map { (path, $0) } }
+        }
+        let warnings = ofSources.merging(Dictionary(ofPorts) { first, _ in first }) { "\($0); \($1)" }
+        (host, revision, staleSeconds) = (agent.host, node.revision, replica?.leaderlessSeconds)
+        (datapath, processID, uptimeSeconds) = (agent.datapath.kind.rawValue, getpid(), node.uptimeSeconds)
+        ports = agent.bindings().map {
+            Binding(
+                port: $0.port.description, interface: $0.interface, isBound: $0.number != nil, problem: $0.problem,
+                warning: warnings[$0.port])
+        }
+        problems = warnings.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
+        problems += [agent.tunnelProblem, agent.meterProblem, agent.queueProblem, agent.collectorProblem].compactMap(
+            \.self)
+        problems += replica?.alarms ?? []
+    }
+}

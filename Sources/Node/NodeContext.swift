@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Agent
+import Consensus
+import Datapath
+import Founding
+import Gateway
+import Linux
+import NIOCore
+import Store
+import TLS
+import Topology
+import Wire
+
+/// The parts of a node that its services work with. It is made first, and knows no service.
+final class NodeContext: Sendable {
+    let configuration: NodeConfiguration
+    let identity: NodeDirectory.Identity
+    let certificates: Certificates
+    let replica: Replica
+    /// Announces the host's own addresses and learns routes to other hosts; `nil` if not configured.
+    let underlay: UnderlayDaemon?
+    let agent: Agent
+    let events: NodeEvents
+    /// Monotonic nanoseconds.
+    let started = monotonicNanoseconds()
+    /// Writes a line to the log.
+    let say: @Sendable (String) -> Void
+
+    var name: String { identity.name }
+
+    /// Opens the files and the datapath.
+    init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {
+        self.configuration = configuration
+        self.say = say
+        identity = try configuration.directory.identity()
+        if let unfinished = configuration.directory.unfinished {
+            throw NodeError(
+                "\(configuration.directory.path): can't start, because an operation was interrupted (\(unfinished))",
+                "run selvage cluster recover here again, and let it finish")
+        }
+        certificates = try Certificates(
+            configuration.directory, identity, lifetime: configuration.certificateLifetime)
+        replica = try Replica(
+            try Self.replicaConfiguration(configuration, identity, certificates), log: say)
+        // The replica has locked the directory, so no other node uses these files. Routing starts before other sockets are opened,
+        // because it may add the address that they use.
+        let files = configuration.directory.underlay
+        if let plan = configuration.underlay {
+            Self.compare(plan, identity, say)
+            underlay = try UnderlayDaemon(plan, directory: files, say: say)
+        } else {
+            underlay = nil
+            UnderlayDaemon.end(directory: files, say: say)
+        }
+        let rules = RuleLogger(host: identity.name, thread: try SerialThread("sel-rules"), say: say)
+        let events = NodeEvents()
+        self.events = events
+        agent = try Agent(
+            host: identity.name, datapath: try Self.openDatapath(configuration, say), logRule: { rules.write($0) },
+            forwardQuestion: { events.post(.nameAsked($0)) }, onPortsWanted: { events.post(.portsWanted) },
+            onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
+        replica.onStart { events.post(.clusterChanged) }
+        replica.observe { applied in
+            // No entries: a snapshot replaced the whole state.
+            if applied.isEmpty || applied.contains(where: { !$0.objects.isEmpty }) { events.post(.topologyChanged) }
+            if applied.isEmpty || applied.contains(where: \.changesLeases) { events.post(.leasesChanged) }
+            if applied.isEmpty || applied.contains(where: \.changesCluster) { events.post(.clusterChanged) }
+        }
+    }
+
+    /// Sends a request to another node.
+    func ask(_ node: NodeID, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 3) async throws -> [UInt8] {
+        try await replica.request(node, method: method.rawValue, bytes, timeout: .seconds(seconds))
+    }
+
+    /// Warns if the underlay doesn't announce the host's tunnel address.
+    private static func compare(_ plan: UnderlayPlan, _ identity: NodeDirectory.Identity, _ say: (String) -> Void) {
+        guard let text = identity.tunnelAddress, let address = IPAddress(text), !plan.loopbacks.contains(address) else {
+            return
+        }
+        say(
+            "underlay: the file doesn't list the host's tunnel address \(address), so it isn't announced to routers"
+        )
+    }
+
+    private static func replicaConfiguration(
+        _ configuration: NodeConfiguration, _ identity: NodeDirectory.Identity, _ certificates: Certificates
+    ) throws -> Replica.Configuration {
+        var result = Replica.Configuration(
+            directory: configuration.directory.path, identity: identity.peer,
+            listen: try listeningAddress(for: identity.peerAddress),
+            address: identity.peerAddress, program: Founding.version, credentials: try certificates.peerCredentials())
+        for (text, peer) in identity.peers {
+            if let id = UInt64(text, radix: 16), let address = splitAddress(peer) {
+                result.peers[NodeID(id)] = address
+            }
+        }
+        if identity.isFounder { result.bootstrap = try bootstrap(configuration.directory, identity, certificates) }
+        return result
+    }
+
+    /// Operations of the first log entry of a new cluster.
+    private static func bootstrap(
+        _ directory: NodeDirectory, _ identity: NodeDirectory.Identity, _ certificates: Certificates
+    ) throws -> [Transaction.Operation] {
+        var operations: [Transaction.Operation] = [
+            .setCluster(ClusterRecord(id: identity.cluster, name: identity.clusterName)),
+            .put(.zone(TunnelZone(name: "default", encapsulation: .ofNewClusters))),
+            .put(.host(Topology().host(identity.name, at: identity.tunnelAddress))),
+        ]
+        var node = NodeRecord(
+            id: identity.id, name: identity.name, role: .voter, peerAddress: identity.peerAddress,
+            apiAddress: identity.apiAddress, version: Founding.version, joined: wallSeconds())
+        node.certificate = certificates.record
+        operations.append(.putNode(node))
+        for certificate in try directory.authorities() {
+            operations.append(
+                .putAuthority(
+                    AuthorityRecord(
+                        fingerprint: hexadecimal(certificate.fingerprint), certificate: try certificate.pem(),
+                        state: .active, notAfter: certificate.notAfter)))
+        }
+        operations.append(.setFormat(Transaction.format))
+        return operations
+    }
+
+    /// Opens the configured engine. Before the userspace engine, removes what the kernel's left: it would go on forwarding.
+    private static func openDatapath(_ configuration: NodeConfiguration, _ say: (String) -> Void) throws -> any Datapath
+    {
+        if configuration.datapath != .userspace {
+            do {
+                return try KernelDatapath(name: datapathName)
+            } catch let error as SystemError {
+                if configuration.datapath == .kernel { throw error }
+                say("using the userspace datapath: \(error)")
+            }
+        }
+        do {
+            if try KernelDatapath.removeRemains(of: datapathName) {
+                say("removed the kernel datapath that an earlier run left")
+            }
+        } catch { say("the kernel datapath of an earlier run can't be removed, and may still forward: \(error)") }
+        return try UserspaceDatapath(threads: configuration.threads, joinsSegments: configuration.joinsSegments)
+    }
+
+    /// Name of the kernel datapath and its internal interface.
+    private static let datapathName = "selvage"
+}
+
+/// Wildcard address and port to listen on for one of the node's addresses: `::`, which includes IPv4, or `0.0.0.0`.
+func listeningAddress(for text: String) throws -> (host: String, port: Int) {
+    guard let (host, port) = splitAddress(text) else {
+        throw NodeError("\(text): not an address with a port", "correct node.json")
+    }
+    return (IPAddress(host)?.family == .ipv6 ? "::" : "0.0.0.0", port)
+}

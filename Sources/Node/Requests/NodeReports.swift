@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Agent
+import Gateway
+import Linux
+import Store
+import Topology
+
+/// The services that diagnostic questions and metrics read.
+struct NodeReports: ReportSource {
+    let context: NodeContext
+    let follower: Follower
+    let flowState: any ReplicationSource
+    let gateway: GatewayService
+    let machines: MachineService
+    let exporter: FlowExporter
+
+    var agent: Agent { context.agent }
+    var replica: Replica { context.replica }
+    var revision: UInt64 { follower.applied }
+    var uptimeSeconds: Double { Double(monotonicNanoseconds() - context.started) / 1e9 }
+    var machineProblems: [PortPath: String] { machines.problems }
+    func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Consensus
+import Founding
+import Store
+import TLS
+import Topology
+
+/// Requests that concern certificates and secrets.
+extension NodeResponder {
+    /// Starts to replace the secret that encrypts flow state. ``StateService/keepSecrets()`` completes it.
+    func rotateStateSecret() async throws {
+        try await replica.barrier()
+        let state = replica.state
+        guard state.stateKeys.values.allSatisfy({ $0.state == .active }) else {
+            throw StoreRefusal.refused(
+                "the secret is being replaced already", "selvage state peers shows the progress; try again in a minute")
+        }
+        // The cluster accepts changes of secrets from voters only.
+        guard state.nodes[replica.id]?.role == .voter else {
+            throw StoreRefusal.refused("\(name) isn't a voter", "ask a voter; selvage cluster list shows them")
+        }
+        try await flowState.installSecret(state)
+    }
+
+    /// Starts to replace the signing authority. ``Housekeeping`` completes it.
+    func rotateAuthority() async throws {
+        try await replica.barrier()
+        let state = replica.state
+        guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil else {
+            throw Certificates.noKey
+        }
+        for other in state.authorities.values where other.state != .active {
+            if other.state == .trusted, !(await isKeyKept(other)) {
+                // No reachable node has its key, so it can never sign.
+                try await submit([.deleteAuthority(other.fingerprint)])
+                continue
+            }
+            throw StoreRefusal.refused(
+                "authority \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
+                "selvage cluster certs shows what it waits for")
+        }
+        let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "")
+        try Founding.write(authority, context.configuration.directory)
+        try await submit([
+            .putAuthority(
+                AuthorityRecord(
+                    fingerprint: hexadecimal(authority.certificate.fingerprint),
+                    certificate: try authority.certificate.pem(), state: .trusted,
+                    notAfter: authority.certificate.notAfter))
+        ])
+    }
+
+    /// Whether any node that answers has the key of an authority.
+    ///
+    /// - Parameter left: node that isn't considered.
+    func isKeyKept(_ authority: AuthorityRecord, without left: NodeID? = nil) async -> Bool {
+        if left != replica.id, certificates.hasKey(authority.fingerprint) { return true }
+        for other in replica.state.nodes.values where other.id != replica.id && other.id != left {
+            if (try? await context.ask(other.id, .hasKey, Array(authority.fingerprint.utf8))) == [1] { return true }
+        }
+        return false
+    }
+
+    func signClient(_ request: ClientCertificateRequest) async throws -> ClientCertificateAnswer {
+        let state = replica.state
+        guard let role = AccessRole(request.role), isValidName(request.name) else {
+            throw APIError(
+                422, "invalid", "Invalid object",
+                "name must be a valid name, and role viewer, tenant:NAME or operator")
+        }
+        let client = ClientIdentity(cluster: context.identity.cluster, name: request.name, role: role)
+        let certificate: Certificate
+        do {
+            certificate = try certificates.sign(
+                CertificateRequest(pem: request.certificateRequest), client: client, days: request.days ?? 365, state)
+        } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
+        return ClientCertificateAnswer(
+            certificate: try certificate.pem(), authorities: state.authorities.values.map(\.certificate).joined())
+    }
+}

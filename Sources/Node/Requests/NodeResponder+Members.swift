@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Consensus
+import Founding
+import Linux
+import Store
+import TLS
+import Topology
+import Wire
+
+/// Requests that change the members of the cluster.
+extension NodeResponder {
+    /// Longest time that a removal waits for the change of the members.
+    private static let memberPatience = Duration.seconds(10)
+
+    func makeToken(_ request: TokenRequest) async throws -> TokenAnswer {
+        // Just after the cluster was founded, the authority may not be in the state yet: wait for up to 5 s.
+        for _ in 0..<250 where replica.state.activeAuthority == nil { try await Task.sleep(for: .milliseconds(20)) }
+        let state = replica.state
+        guard let active = state.activeAuthority else {
+            throw StoreRefusal.refused("the cluster has no authority yet", "try again in a moment")
+        }
+        let role: NodeRecord.Role? = request.role == "voter" ? .voter : request.role == "learner" ? .learner : nil
+        let secret = Cryptography.random(24)
+        let token = JoinToken(
+            id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
+            expires: wallSeconds() + Int64(request.seconds ?? 3600), role: role)
+        try await submit([.putToken(token)])
+        // The token names up to three voters, which can sign: one may be down when the token is used.
+        let others = state.nodes.values.filter { $0.role == .voter && $0.id != replica.id }.map(\.apiAddress).sorted()
+        // Name this node only if it can sign.
+        let own = state.nodes[replica.id]?.role == .voter && (try? certificates.signer(state)) != nil
+        let text = Founding.Token(
+            addresses: Array(((own ? [context.identity.apiAddress] : []) + others).prefix(3)), id: token.id,
+            secret: secret,
+            fingerprint: bytes(hexadecimal: active.fingerprint) ?? []
+        ).text
+        return TokenAnswer(
+            id: token.id, token: text, expires: rfc3339(token.expires), role: role?.word ?? "auto", usedBy: nil)
+    }
+
+    /// Adds a node to the cluster, and signs its certificate.
+    func join(_ request: JoinRequest) async throws -> JoinAnswer {
+        guard let secret = bytes(hexadecimal: request.secret), let id = UInt64(request.node, radix: 16), id != 0 else {
+            throw APIError(400, "bad-request", "The request can't be read", "secret and node must be hexadecimal")
+        }
+        guard isValidName(request.name), splitAddress(request.peerAddress) != nil,
+            splitAddress(request.apiAddress) != nil,
+            request.tunnelAddress.map({ IPAddress($0)?.family == .ipv4 }) ?? true
+        else {
+            throw APIError(
+                422, "invalid", "Invalid object",
+                "name, peerAddress, apiAddress (address:port) and tunnelAddress (IPv4) must be valid")
+        }
+        // The token may be newer than this node's state: catch up before it is rejected.
+        if replica.state.tokens[request.token] == nil { try await replica.barrier() }
+        func refuse(_ reason: String) -> APIError {
+            APIError(
+                .refused,
+                [
+                    Problem(
+                        "token \(request.token.prefix(16))", reason, remedy: "make a new one: selvage cluster token")
+                ])
+        }
+        guard let token = replica.state.tokens[request.token],
+            Cryptography.areEqual(token.secretHash, Cryptography.sha256(secret))
+        else { throw refuse("is none of this cluster") }
+        guard token.expires >= wallSeconds() else { throw refuse("ended \(wallSeconds() - token.expires) s ago") }
+        if let user = token.usedBy, user != NodeID(id) { throw refuse("was used already, by node \(user)") }
+        // Check this first, so that a failure doesn't use up the token.
+        guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }
+        var record = NodeRecord(
+            id: NodeID(id), name: request.name, role: .learner, peerAddress: request.peerAddress,
+            apiAddress: request.apiAddress, version: request.version,
+            format: Transaction.format(ofVersion: request.version))
+        let certificate: Certificate
+        do {
+            certificate = try certificates.sign(
+                CertificateRequest(pem: request.certificateRequest), for: record, replica.state)
+        } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
+        record.certificate = CertificateRecord(
+            serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
+            notAfter: certificate.notAfter)
+        try await submit([
+            .join(
+                token: request.token, secretHash: Cryptography.sha256(secret), record,
+                Topology().host(request.name, at: request.tunnelAddress))
+        ])
+        let state = replica.state
+        let peers = state.nodes.values.filter { $0.id != record.id }.map { ($0.id.description, $0.peerAddress) }
+        return JoinAnswer(
+            cluster: context.identity.cluster, certificate: try certificate.pem(),
+            authorities: state.authorities.values.map(\.certificate).joined(),
+            role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers))
+    }
+
+    /// Throws if the voters that are up would be no majority of the voters that remain without a node.
+    ///
+    /// - Parameter what: the action that `--force` would carry out, for the message.
+    private func checkQuorum(without id: NodeID, _ name: String, _ what: String) async throws {
+        let status = try await replica.status()
+        let known = await leaderKnowledge() ?? [:]
+        let left = status.members.voters.filter { $0 != id }
+        let alive = left.filter { voter in
+            voter == replica.id || voter == status.agreement.leader
+                || (known[voter.description]?.silenceSeconds).map { $0 < PeerKnowledge.downSeconds } ?? false
+        }
+        guard !left.isEmpty, alive.count < left.count / 2 + 1 else { return }
+        let state = replica.state
+        let down = left.filter { !alive.contains($0) }.map { state.nodes[$0]?.name ?? "node \($0)" }.sorted()
+        throw StoreRefusal.refused(
+            "without \(name) only \(alive.count) of \(left.count) voters would be up (\(down.joined(separator: ", ")) not): the cluster could not commit anything",
+            "bring \(down.joined(separator: ", ")) back first, or remove what is gone for good; --force \(what) all the same"
+        )
+    }
+
+    /// Makes a node a voter or a learner.
+    func setRole(of name: String, to role: NodeRecord.Role, force: Bool) async throws {
+        try await replica.barrier()
+        let node = try find(name)
+        guard node.role != role else { return }
+        if role == .voter {
+            var silence = await leaderKnowledge()?[node.id.description]?.silenceSeconds ?? .infinity
+            // A node that has just started may connect within the next 3 s.
+            for _ in 0..<30 where silence >= PeerKnowledge.downSeconds && !force && node.id != replica.agreement.leader
+            {
+                try await Task.sleep(for: .milliseconds(100))
+                silence = await leaderKnowledge()?[node.id.description]?.silenceSeconds ?? .infinity
+            }
+            if node.id != replica.agreement.leader, silence >= PeerKnowledge.downSeconds, !force {
+                throw StoreRefusal.refused(
+                    "\(name) does not answer: a voter that is down makes the cluster weaker, not stronger",
+                    "start it first; --force promotes it all the same")
+            }
+        } else {
+            guard replica.state.nodes.values.contains(where: { $0.role == .voter && $0.id != node.id }) else {
+                throw StoreRefusal.refused(
+                    "\(name) is the only voter: the cluster needs at least one", "promote another node first")
+            }
+            if !force { try await checkQuorum(without: node.id, name, "demotes it") }
+        }
+        try await submit([.setRole(node.id, role)])
+    }
+
+    /// Removes a node permanently. Its id can't join again.
+    func remove(_ name: String, force: Bool) async throws {
+        try await replica.barrier()
+        let node = try find(name)
+        if node.role == .voter, !force {
+            try await checkQuorum(without: node.id, name, "removes it")
+            if let active = replica.state.activeAuthority {
+                guard await isKeyKept(active, without: node.id) else {
+                    throw StoreRefusal.refused(
+                        "\(name) may be the only node with the key of the cluster's authority: no other could sign certificates",
+                        "wait some seconds until another voter has it; --force removes it all the same")
+                }
+            }
+        }
+        try await submit([.removeNode(node.id)])
+        // Wait until the node is no member: until then majorities include it, and operators stop it as soon as this returns.
+        let deadline = ContinuousClock.now + Self.memberPatience
+        while node.id != replica.id, replica.state.members.all.contains(node.id), ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        context.say("\(name) was removed")
+    }
+
+    func transferLeadership(to target: String?) async throws -> String {
+        let status = try await replica.status()
+        guard let leader = status.agreement.leader else { throw StoreRefusal.noQuorum("there is no leader") }
+        let wanted: NodeID
+        if let target {
+            wanted = try find(target).id
+            if wanted == leader { return target }
+        } else {
+            let known = await leaderKnowledge() ?? [:]
+            let others = status.members.voters.filter { $0 != leader }
+            guard
+                let best = others.max(by: { (known[$0.description]?.match ?? 0) < (known[$1.description]?.match ?? 0) })
+            else { throw StoreRefusal.refused("there is no other voter", "let another node join first") }
+            wanted = best
+        }
+        if leader == replica.id {
+            try await replica.transfer(to: wanted)
+        } else {
+            var out = ByteWriter()
+            out.number(wanted.value)
+            _ = try await context.ask(leader, .transfer, out.bytes, seconds: 5)
+        }
+        // Wait for the result: the chosen voter may lose the election.
+        for _ in 0..<200 {
+            if let now = replica.agreement.leader, now != leader {
+                return replica.state.nodes[now]?.name ?? "node \(now)"
+            }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+        throw StoreRefusal.refused(
+            "leadership was not taken over in time", "look at selvage cluster status, then try again")
+    }
+}

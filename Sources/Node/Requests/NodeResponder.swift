@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Consensus
+import Founding
+import Gossip
+import Store
+import Synchronization
+import Topology
+import Wire
+
+/// Answers the requests of API clients and of other nodes.
+struct NodeResponder: NodeInterface {
+    let context: NodeContext
+    let follower: Follower
+    let flowState: StateService
+    let reports: any ReportSource
+
+    var replica: Replica { context.replica }
+    var certificates: Certificates { context.certificates }
+    var name: String { context.name }
+
+    func clusterStatus() async throws -> ClusterAnswer {
+        let (status, state) = (try await replica.status(), replica.state)
+        let known = await leaderKnowledge()
+        return ClusterAnswer(
+            cluster: context.identity.cluster, name: state.cluster?.name ?? context.identity.clusterName, node: name,
+            status, state, known: known, membership: flowState.membership.withLock { $0 }, upgrade: upgrade(state))
+    }
+
+    /// Remaining steps of an upgrade; `nil` when it is finished.
+    private func upgrade(_ state: ClusterState) -> String? {
+        guard state.cluster != nil, state.format < Transaction.format else { return nil }
+        let behind = state.nodes(without: Transaction.format).map { "\($0.name) runs \($0.version)" }
+        return behind.isEmpty
+            ? "all nodes run \(Founding.version) or later: selvage cluster upgrade finishes it"
+            : "under way: \(behind.joined(separator: ", "))"
+    }
+
+    /// Switches the cluster to the formats of this version. Until then each node can return to the version before, which can't read
+    /// them.
+    func finishUpgrade(force: Bool) async throws -> UpgradeAnswer {
+        let before = replica.state.format
+        if before < Transaction.format {
+            let status = try await replica.status()
+            let names = replica.state.nodes
+            let silent = status.peers.filter { !$0.isConnected }.compactMap { names[$0.id]?.name }.sorted()
+            if !silent.isEmpty, !force {
+                throw StoreRefusal.refused(
+                    "\(silent.joined(separator: ", ")) can't be reached, and may return with the previous version",
+                    "start it, or remove it if it will not return; --force finishes the upgrade anyway")
+            }
+            // The cluster's records show the version before until a node that restarts has found the leader.
+            let restarted = status.peers.filter { peer in
+                peer.isConnected && peer.program != nil && names[peer.id].map { $0.version != peer.program } ?? false
+            }
+            if let peer = restarted.first {
+                throw StoreRefusal.refused(
+                    "\(names[peer.id]?.name ?? "a node") has just started version \(peer.program ?? "")",
+                    "try again in some seconds")
+            }
+            try await submit([.setFormat(Transaction.format)])
+        }
+        return UpgradeAnswer(
+            format: Int(replica.state.format), version: Founding.version, wasFinished: before >= Transaction.format)
+    }
+
+    /// Reason why this node isn't ready; `nil` if it is.
+    func whyNotReady() async -> String? {
+        guard let status = try? await replica.status() else { return "the node stops" }
+        if let stopped = status.stopped { return stopped }
+        if status.agreement.leader == nil { return "there is no leader: this node's state may be stale" }
+        if replica.state.cluster == nil { return "this node hasn't received the cluster's state yet" }
+        if follower.applied < replica.state.topology.revision {
+            return "revision \(replica.state.topology.revision) is not in force yet"
+        }
+        return nil
+    }
+
+    func forward(_ question: [UInt8], to host: String) async throws -> [UInt8] {
+        let node = try find(host)
+        // After a partition the connection may break before the answer arrives. Questions change nothing, so retry them.
+        for _ in 0..<2 {
+            if let bytes = try? await context.ask(node.id, .tool, question, seconds: 1) { return bytes }
+        }
+        return try await context.ask(node.id, .tool, question, seconds: 8)
+    }
+
+    /// Waits until a revision is in force on all nodes that are up. A node reports that when its flows are updated.
+    func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer {
+        var answer = WaitAnswer(revision: revision)
+        let known = await leaderKnowledge()
+        let leader = replica.agreement.leader
+        await withTaskGroup(of: (String, Bool?).self) { group in
+            for node in replica.state.nodes.values {
+                if node.id == replica.id {
+                    group.addTask { [self] in (node.name, await follower.wait(for: revision, seconds: seconds)) }
+                    continue
+                }
+                let silence = known?[node.id.description]?.silenceSeconds
+                if node.id != leader, let silence, silence >= PeerKnowledge.downSeconds {
+                    answer.unreachable.append(node.name)
+                    continue
+                }
+                group.addTask { [self] in
+                    var out = ByteWriter()
+                    out.number(revision)
+                    out.number(UInt32(seconds * 1000))
+                    let bytes = try? await context.ask(node.id, .await, out.bytes, seconds: Int64(seconds) + 1)
+                    return (node.name, bytes.map { $0 == [1] })
+                }
+            }
+            for await (name, isApplied) in group {
+                switch isApplied {
+                case true?: answer.applied.append(name)
+                case false?: answer.lagging.append(name)
+                case nil: answer.unreachable.append(name)
+                }
+            }
+        }
+        answer.applied.sort()
+        answer.lagging.sort()
+        answer.unreachable.sort()
+        return answer
+    }
+
+    func find(_ name: String) throws -> NodeRecord {
+        if let node = replica.state.node(named: name) { return node }
+        let known = replica.state.nodes.values.map(\.name).sorted().joined(separator: ", ")
+        throw APIError(
+            404, "not-found", "Not found", "\(name): no such node",
+            problems: [Problem(name, "there is no such node", remedy: "the nodes are \(known)")])
+    }
+
+    func submit(_ operations: [Transaction.Operation]) async throws {
+        if case .failed(let failure, let problems) = try await replica.submit(operations) {
+            throw APIError(failure, problems)
+        }
+    }
+}
