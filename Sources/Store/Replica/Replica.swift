@@ -188,7 +188,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         transport.onConnected = { [unowned self] _ in retrySubmissions() }
         try await loop.submit { [self] in
             follow(stateApplier.state)
-            return transport.listen(host: configuration.listen.host, port: configuration.listen.port)
+            return transport.listener.listen(host: configuration.listen.host, port: configuration.listen.port)
         }
         .flatMap { $0 }.map { (_: any Channel) in }.get()
         try await loop.submit { [self] in wake(in: 1) }.get()
@@ -275,12 +275,12 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                         id: id, match: known?.match, silenceSeconds: known.map { Double($0.silence) / second },
                         replication: raft.status.role == .leader ? raft.replication(to: id) : nil,
                         isConnected: transport.isConnected(id), problem: transport.problem(of: id),
-                        program: transport.program(of: id))
+                        program: transport.listener.program(of: id))
                 },
                 writeLatency: logWriter.latency,
                 leaderlessSeconds: raft.status.leader == nil
                     ? Double((NIODeadline.now() - leaderSeen).nanoseconds) / 1e9 : nil,
-                counters: transport.counters, refusals: transport.recentRefusals,
+                counters: transport.counters, refusals: transport.listener.recentRefusals,
                 alarms: alarms.sorted { $0.key < $1.key }.map(\.value), digests: stateApplier.knownDigests,
                 stopped: stopReason)
         }

@@ -55,7 +55,7 @@ final class InboundPeer: ChannelInboundHandler {
             return end(context, "it didn't identify itself")
         }
         self.hello = hello
-        transport.admit(hello, identity) { [self] refusal in
+        transport.listener.admit(hello, identity) { [self] refusal in
             guard self.context != nil else { return }
             var buffer = context.channel.allocator.buffer(capacity: 256)
             Frame.welcome(.init(refusal: refusal ?? "")).encode(into: &buffer)
@@ -64,7 +64,7 @@ final class InboundPeer: ChannelInboundHandler {
             isKnown = true
             timer?.cancel()
             decoder.trust()
-            transport.accepted(self)
+            transport.listener.accepted(self)
         }
     }
 
@@ -99,11 +99,11 @@ final class InboundPeer: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         timer?.cancel()
         answerProbes(false)
-        transport.ended(self, wasKnown: isKnown && !isSuperseded)
+        transport.listener.ended(self, wasKnown: isKnown && !isSuperseded)
     }
 
     private func end(_ context: ChannelHandlerContext, _ reason: String) {
-        transport.refused(source: source, node: hello?.from, reason)
+        transport.listener.refused(source: source, node: hello?.from, reason)
         context.close(promise: nil)
     }
 }

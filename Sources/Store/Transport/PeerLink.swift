@@ -149,12 +149,8 @@ final class PeerLink {
         if index == 0 { transport.connected(id) }
     }
 
-    /// Handles a frame that arrived on an outgoing connection.
-    fileprivate func received(_ frame: Frame) { transport.receivedOnLink(frame, from: id) }
-
     fileprivate func fail(_ index: Int, _ generation: Int, _ reason: String) {
         guard lanes[index].generation == generation else { return }
-        let wasReady = lanes[index].isReady
         lanes[index].channel?.close(promise: nil)
         lanes[index].channel = nil
         lanes[index].isReady = false
@@ -165,8 +161,7 @@ final class PeerLink {
         lanes[index].queue.removeAll()
         if reason != problem { transport.log("to \(transport.name(of: id)): \(reason)") }
         problem = reason
-        if index == 0 { transport.disconnected(id, wasReady: wasReady, reason) }
-        if index == Int(Frame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
+        if index == 0 || index == Int(Frame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
         lanes[index].failures += 1
         let bound = NIOLoopBound(self, eventLoop: transport.loop)
         lanes[index].retry = transport.loop.scheduleTask(in: transport.backoff(lanes[index].failures)) {
@@ -252,9 +247,9 @@ private final class LinkHandler: ChannelInboundHandler {
                 var buffer = context.channel.allocator.buffer(capacity: 8)
                 Frame.pong.encode(into: &buffer)
                 context.writeAndFlush(NIOAny(buffer), promise: nil)
-                return
             }
-            return link.received(frame)
+            // Only pings are expected on an outgoing connection.
+            return
         }
         guard case .welcome(let welcome) = frame else {
             failure = "it doesn't use the protocol of nodes"

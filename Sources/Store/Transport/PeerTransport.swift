@@ -39,28 +39,20 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     /// Addresses from the hellos of nodes that the state doesn't list yet.
     private var claimed: [NodeID: (host: String, port: Int)] = [:]
     private var names: [NodeID: String] = [:]
-    private var removed: Set<NodeID> = []
+    private(set) var removed: Set<NodeID> = []
     private var links: [NodeID: PeerLink] = [:]
     private var toFlush: [PeerLink] = []
     private var isFlushing = false
     private var isStopped = false
-    private var listener: (any Channel)?
-    private var inbound: [ObjectIdentifier: InboundPeer] = [:]
-    private var unidentifiedConnections: [String: Int] = [:]
-    private var unidentifiedCount = 0
-    private var connections = 0
-    private var epochs: [NodeID: UInt64] = [:]
-    /// The latest start of each node that has connected.
-    private var latestStarts: [NodeID: (epoch: UInt64, run: UInt64, program: String)] = [:]
-    /// Start numbers of `latestStarts`, for other threads.
+    /// Connections that other nodes opened.
+    private(set) lazy var listener = PeerListener(self)
+    /// The latest start number of each node that has connected, for other threads.
     let starts = Mutex<[NodeID: UInt64]>([:])
     var onStart: (@Sendable () -> Void)?
     private var random = SystemRandomNumberGenerator()
     /// Starts at a random number, so that an answer to an earlier run isn't taken for one to this run.
     private var nextRequest = Cryptography.randomID() >> 16
     private var requests: [UInt64: (to: NodeID, promise: EventLoopPromise<[UInt8]>, timer: Scheduled<Void>)] = [:]
-    /// The latest refused connections with reasons, newest last.
-    private(set) var recentRefusals: [String] = []
 
     // Handlers for received frames and for events.
     var onMessage: ((Message) -> Void)?
@@ -95,7 +87,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         addresses: [NodeID: (host: String, port: Int)], detours: [NodeID: String],
         down: [NodeID: Set<String>], names: [NodeID: String], removed: Set<NodeID>, epochs: [NodeID: UInt64]
     ) {
-        self.epochs = epochs
+        listener.epochs = epochs
         for (id, address) in addresses {
             guard let old = self.addresses[id], old != address else { continue }
             links.removeValue(forKey: id)?.close()
@@ -109,8 +101,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         self.removed = removed
         for id in gone {
             links.removeValue(forKey: id)?.close()
-            latestStarts[id] = nil
-            for peer in inbound.values where peer.hello?.from == id { peer.close() }
+            listener.forget(id)
         }
     }
 
@@ -124,7 +115,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     func name(of id: NodeID) -> String { names[id] ?? "node \(id)" }
     func isConnected(_ id: NodeID) -> Bool { links[id]?.isConnected ?? false }
     func problem(of id: NodeID) -> String? { links[id]?.problem }
-    func program(of id: NodeID) -> String? { latestStarts[id]?.program }
+
+    /// Notes that a node has connected: it runs, and can be reached at the address that it names.
+    func heard(_ hello: Frame.Hello) {
+        if let address = splitAddress(hello.address) { claimed[hello.from] = address }
+        links[hello.from]?.retryNow()
+    }
 
     func hello(to id: NodeID, _ lane: Frame.Lane) -> Frame {
         .hello(
@@ -183,10 +179,6 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     func connected(_ id: NodeID) {
         log("connected to \(name(of: id))")
         onConnected?(id)
-    }
-
-    func disconnected(_ id: NodeID, wasReady: Bool, _ reason: String) {
-        failQuestions(to: id, reason)
     }
 
     /// Fails all pending requests to a node.
@@ -277,162 +269,16 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         }
     }
 
-    /// Ignores frames on outgoing connections: only pings arrive there, and the link answers them itself.
-    func receivedOnLink(_ frame: Frame, from id: NodeID) {}
-
-    // MARK: - Listening
-
     /// Time after which unacknowledged data ends a connection, in milliseconds (tcp(7), TCP_USER_TIMEOUT). After a partition,
     /// the kernel would otherwise wait about as long again before it retransmits.
     static let userTimeout: (ChannelOptions.Types.SocketOption, Int) = (
         .init(level: .tcp, name: .init(rawValue: TCP_USER_TIMEOUT)), 3000
     )
 
-    func listen(host: String, port: Int) -> EventLoopFuture<any Channel> {
-        ServerBootstrap(group: loop).serverChannelOption(.backlog, value: 256)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childChannelOption(PeerTransport.userTimeout.0, value: PeerTransport.userTimeout.1)
-            .childChannelInitializer { [self] channel in
-                channel.eventLoop.makeCompletedFuture { try self.acceptConnection(channel) }
-            }
-            .bind(host: host, port: port)
-            .map { [self] channel in
-                listener = channel
-                return channel
-            }
-    }
-
-    private func acceptConnection(_ channel: any Channel) throws {
-        let source = channel.remoteAddress?.ipAddress ?? "?"
-        guard connections < StoreLimits.inboundConnections, unidentifiedCount < StoreLimits.unidentifiedConnections,
-            unidentifiedConnections[source, default: 0] < StoreLimits.unidentifiedConnectionsPerAddress
-        else {
-            counters.turnedAway += 1
-            throw StoreRefusal.busy
-        }
-        connections += 1
-        unidentifiedCount += 1
-        unidentifiedConnections[source, default: 0] += 1
-        let decoder = FrameDecoder()
-        let peer = InboundPeer(self, decoder, source: source)
-        inbound[ObjectIdentifier(peer)] = peer
-        let bound = NIOLoopBound(peer, eventLoop: loop)
-        channel.closeFuture.whenComplete { [self] _ in
-            connections -= 1
-            forgetUnidentified(bound.value, source)
-        }
-        sources[ObjectIdentifier(peer)] = source
-        try channel.pipeline.syncOperations.addHandlers([
-            TLSHandler(credentials.server, .server, handshakeTimeout: StoreLimits.helloTimeout),
-            ByteToMessageHandler(decoder), peer,
-        ])
-    }
-
-    /// Addresses of connections whose node hasn't identified itself yet.
-    private var sources: [ObjectIdentifier: String] = [:]
-
-    private func forgetUnidentified(_ peer: InboundPeer, _ source: String) {
-        guard sources.removeValue(forKey: ObjectIdentifier(peer)) != nil else { return }
-        unidentifiedCount -= 1
-        unidentifiedConnections[source, default: 1] -= 1
-        if unidentifiedConnections[source] == 0 { unidentifiedConnections[source] = nil }
-    }
-
-    /// Decides whether to accept a node. `answer` gets the reason for a refusal, or `nil`. Refused are other clusters, removed
-    /// nodes, copied ids and restored disks. The latter two show by the numbers of start and run.
-    func admit(_ hello: Frame.Hello, _ identity: PeerIdentity, _ answer: @escaping (String?) -> Void) {
-        if hello.cluster != own.cluster || identity.cluster != own.cluster {
-            return answer("wrong cluster: you belong to \(hello.cluster), this is \(own.cluster)")
-        }
-        if hello.from != identity.node {
-            return answer("you say that you are node \(hello.from), your certificate says \(identity.node)")
-        }
-        if hello.to != own.node {
-            return answer("you expect node \(hello.to), this is \(own.node)")
-        }
-        if hello.from == own.node {
-            return answer("copied id: you have the id of this node, \(own.node); wipe your directory and join")
-        }
-        if removed.contains(hello.from) {
-            return answer(
-                "revoked: node \(hello.from) was removed from this cluster; wipe its directory and join as a new node")
-        }
-        if let agreed = epochs[hello.from], hello.epoch < agreed {
-            return answer(
-                "restored disk: node \(hello.from) has already run start \(agreed), but you report start \(hello.epoch); wipe your directory and join as a new node"
-            )
-        }
-        guard let before = latestStarts[hello.from], before.run != hello.run else {
-            meet(hello)
-            return answer(nil)
-        }
-        if hello.epoch <= before.epoch {
-            return answer(
-                "copied id or restored disk: node \(hello.from) has already run start \(before.epoch), but you report start \(hello.epoch); wipe your directory and join as a new node"
-            )
-        }
-        // After a restart, the earlier run must have ended. Otherwise two nodes use the same id.
-        guard let old = inbound.values.first(where: { $0.hello?.run == before.run && $0.hello?.from == hello.from })
-        else {
-            meet(hello)
-            return answer(nil)
-        }
-        old.probe { [self] isAlive in
-            if isAlive {
-                return answer(
-                    "copied id: node \(hello.from) is running and connected already; wipe this copy's directory and let it join as a new node"
-                )
-            }
-            old.close()
-            meet(hello)
-            answer(nil)
-        }
-    }
-
-    private func meet(_ hello: Frame.Hello) {
-        latestStarts[hello.from] = (hello.epoch, hello.run, hello.program)
-        let isNews = starts.withLock { $0.updateValue(hello.epoch, forKey: hello.from) != hello.epoch }
-        if isNews { onStart?() }
-    }
-
-    func accepted(_ peer: InboundPeer) {
-        if let source = sources[ObjectIdentifier(peer)] { forgetUnidentified(peer, source) }
-        guard let hello = peer.hello else { return }
-        // Close the node's previous connection in this lane. Its path is broken, so its end may never be noticed.
-        for old in inbound.values
-        where old !== peer && old.hello?.from == hello.from && old.hello?.run == hello.run
-            && old.hello?.lane == hello.lane
-        {
-            old.supersede()
-        }
-        if let address = splitAddress(hello.address) { claimed[hello.from] = address }
-        links[hello.from]?.retryNow()
-    }
-
-    func refused(source: String, node: NodeID?, _ reason: String) {
-        counters.refused += 1
-        let who = node.map { "\(name(of: $0)) at \(source)" } ?? source
-        let line = "refused \(who): \(reason)"
-        // Report repeated refusals only once.
-        if recentRefusals.last != line {
-            log(line)
-            recentRefusals.append(line)
-            if recentRefusals.count > 20 { recentRefusals.removeFirst() }
-        }
-    }
-
-    func ended(_ peer: InboundPeer, wasKnown: Bool) {
-        inbound[ObjectIdentifier(peer)] = nil
-        // The end of the urgent lane is enough: a live node reopens it at once and is heard again.
-        if wasKnown, let hello = peer.hello, hello.lane == .urgent { onLost?(hello.from) }
-    }
-
     func stop() {
         isStopped = true
-        listener?.close(promise: nil)
+        listener.stop()
         for link in links.values { link.close() }
-        for peer in inbound.values { peer.close() }
         for request in requests.values {
             request.timer.cancel()
             request.promise.fail(StoreRefusal.stopped("it is shutting down"))
