@@ -56,6 +56,19 @@ package struct ClientOptions: ParsableArguments {
         throw failure
     }
 
+    /// Sends a request to the first node that can be reached.
+    @discardableResult
+    func call(_ method: String, _ path: String, query: [(String, String)] = []) async throws -> APIClient.Response {
+        try await ask { try await $0.call(method, path, query: query) }
+    }
+
+    /// Sends a request to the first node that can be reached, and decodes the JSON response.
+    func value<Value: Decodable>(
+        _ method: String, _ path: String, query: [(String, String)] = [], body: (any Encodable & Sendable)? = nil
+    ) async throws -> Value {
+        try await ask { try await $0.value(method, path, query: query, body: body) }
+    }
+
     private func remote(_ server: String) throws -> APIClient {
         guard let address = splitAddress(server) else {
             throw Complaint("--server \(server): write ADDRESS:PORT", ExitStatus.usage)
@@ -213,6 +226,15 @@ package func reporting(_ body: () async throws -> Void) async throws {
         FileHandle.standardError.write(Data("\(error)\n".utf8))
         throw ExitCode(ExitStatus.of(error))
     }
+}
+
+/// A command whose errors are printed and turned into exit statuses, see ``reporting(_:)``.
+protocol ReportingCommand: AsyncParsableCommand {
+    func perform() async throws
+}
+
+extension ReportingCommand {
+    func run() async throws { try await reporting(perform) }
 }
 
 /// Prints a remark to standard error, apart from the output.

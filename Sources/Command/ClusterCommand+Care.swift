@@ -16,51 +16,46 @@ extension ClusterCommand {
             abstract: "Save the cluster's state to a file, inspect it, or restore it.",
             subcommands: [Save.self, Inspect.self, Restore.self])
 
-        struct Save: AsyncParsableCommand {
+        struct Save: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "save", abstract: "Save a snapshot to a file.")
             @OptionGroup var client: ClientOptions
             @Argument(help: "The file.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
 
-            func run() async throws {
-                try await reporting {
-                    let answer = try await client.ask {
-                        try await $0.call("GET", "/v1/cluster/snapshot", query: stale ? [("stale", "true")] : [])
-                    }
-                    // Check that the snapshot can be read before it replaces the file.
-                    let (_, summary) = try SnapshotFile.decode(answer.body)
-                    try Files.replace(file, answer.body)
-                    print("\(file): revision \(summary.revision), \(summary.rows) rows, \(summary.size) bytes")
-                }
+            func perform() async throws {
+                let answer = try await client.call(
+                    "GET", "/v1/cluster/snapshot", query: stale ? [("stale", "true")] : [])
+                // Check that the snapshot can be read before it replaces the file.
+                let (_, summary) = try SnapshotFile.decode(answer.body)
+                try Files.replace(file, answer.body)
+                print("\(file): revision \(summary.revision), \(summary.rows) rows, \(summary.size) bytes")
             }
         }
 
-        struct Inspect: AsyncParsableCommand {
+        struct Inspect: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "inspect", abstract: "Show what a snapshot contains, and check that it is complete.")
             @OptionGroup var output: OutputOptions
             @Argument(help: "The file.") var file: String
 
-            func run() async throws {
-                try await reporting {
-                    let (state, summary) = try SnapshotFile.read(file)
-                    let rows = [
-                        "cluster": "\(state.cluster?.name ?? "") (\(summary.cluster))",
-                        "revision": "\(summary.revision)",
-                        "index": "\(summary.info.position.index)", "term": "\(summary.info.position.term)",
-                        "rows": "\(summary.rows)", "bytes": "\(summary.size)", "sha256": summary.hash,
-                        "state": summary.digest.description,
-                        "nodes": state.nodes.values.map(\.name).sorted().joined(separator: ", "),
-                    ]
-                    try output.show(rows) {
-                        let pairs = rows.sorted { $0.key < $1.key }.map { (name: $0.key, value: $0.value) }
-                        for line in Columns.lines(pairs, least: 10) { print(line) }
-                    }
+            func perform() async throws {
+                let (state, summary) = try SnapshotFile.read(file)
+                let rows = [
+                    "cluster": "\(state.cluster?.name ?? "") (\(summary.cluster))",
+                    "revision": "\(summary.revision)",
+                    "index": "\(summary.info.position.index)", "term": "\(summary.info.position.term)",
+                    "rows": "\(summary.rows)", "bytes": "\(summary.size)", "sha256": summary.hash,
+                    "state": summary.digest.description,
+                    "nodes": state.nodes.values.map(\.name).sorted().joined(separator: ", "),
+                ]
+                try output.show(rows) {
+                    let pairs = rows.sorted { $0.key < $1.key }.map { (name: $0.key, value: $0.value) }
+                    for line in Columns.lines(pairs, least: 10) { print(line) }
                 }
             }
         }
 
-        struct Restore: AsyncParsableCommand {
+        struct Restore: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "restore", abstract: "Create a new cluster with one node from a snapshot.",
                 discussion: """
@@ -71,21 +66,19 @@ extension ClusterCommand {
             @OptionGroup var node: NodeOptions
             @Option(help: "Name of the cluster. Default: its old name.") var cluster: String?
 
-            func run() async throws {
-                try await reporting {
-                    let done = try Founding.restore(
-                        file, node.node, cluster: cluster, in: NodeDirectory(node.data))
-                    print(
-                        """
-                        Cluster \(done.cluster) begins with revision \(done.revision); its first node is \(node.name).
-                        Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
-                        """)
-                }
+            func perform() async throws {
+                let done = try Founding.restore(
+                    file, node.node, cluster: cluster, in: NodeDirectory(node.data))
+                print(
+                    """
+                    Cluster \(done.cluster) begins with revision \(done.revision); its first node is \(node.name).
+                    Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                    """)
             }
         }
     }
 
-    struct Recover: AsyncParsableCommand {
+    struct Recover: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "recover",
             abstract: "Create a new cluster from one surviving node, when a majority of the voters is lost for good.",
@@ -100,46 +93,44 @@ extension ClusterCommand {
             String?
         @Flag(help: "Proceed even if a majority answers.") var force = false
 
-        func run() async throws {
-            try await reporting {
-                let directory = NodeDirectory(data)
-                let identity = try directory.identity()
-                guard cluster == identity.cluster else {
-                    FileHandle.standardError.write(
-                        Data(
-                            """
-                            refused: recovery drops every other node of the cluster
-                                if that is what you want, add --cluster \(identity.cluster)
+        func perform() async throws {
+            let directory = NodeDirectory(data)
+            let identity = try directory.identity()
+            guard cluster == identity.cluster else {
+                FileHandle.standardError.write(
+                    Data(
+                        """
+                        refused: recovery drops every other node of the cluster
+                            if that is what you want, add --cluster \(identity.cluster)
 
-                            """.utf8))
-                    throw ExitCode(ExitStatus.failed)
-                }
-                let survey = try await Founding.survey(directory)
-                if !force, survey.isMajorityAlive {
-                    let leader = survey.leader.map { "; \($0) leads" } ?? ""
-                    FileHandle.standardError.write(
-                        Data(
-                            """
-                            refused: a majority is alive: \(survey.answering.joined(separator: ", ")) answer\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node votes" : "")\(leader)
-                                the cluster does not need to be recovered: start this node again, or remove it and let it join again
-
-                            """.utf8))
-                    throw ExitCode(ExitStatus.failed)
-                }
-                let done = try Founding.recover(directory)
-                print(
-                    """
-                    \(identity.name) is the only node of the new cluster \(done.cluster).
-                    Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
-                    Lost: changes that the other nodes committed and \(identity.name) hadn't received.
-                    Start it:             selvage node\(data == NodeDirectory.standard ? "" : " --data \(data)")
-                    Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
-                    """)
+                        """.utf8))
+                throw ExitCode(ExitStatus.failed)
             }
+            let survey = try await Founding.survey(directory)
+            if !force, survey.isMajorityAlive {
+                let leader = survey.leader.map { "; \($0) leads" } ?? ""
+                FileHandle.standardError.write(
+                    Data(
+                        """
+                        refused: a majority is alive: \(survey.answering.joined(separator: ", ")) answer\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node votes" : "")\(leader)
+                            the cluster does not need to be recovered: start this node again, or remove it and let it join again
+
+                        """.utf8))
+                throw ExitCode(ExitStatus.failed)
+            }
+            let done = try Founding.recover(directory)
+            print(
+                """
+                \(identity.name) is the only node of the new cluster \(done.cluster).
+                Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
+                Lost: changes that the other nodes committed and \(identity.name) hadn't received.
+                Start it:             selvage node\(data == NodeDirectory.standard ? "" : " --data \(data)")
+                Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
+                """)
         }
     }
 
-    struct Certs: AsyncParsableCommand {
+    struct Certs: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "certs",
             abstract: "Show authorities and certificates, issue one for a client, or replace the authority.",
@@ -157,31 +148,27 @@ extension ClusterCommand {
         @Option(help: "Days until the client's certificate expires.") var days = 365
         @Option(help: "Directory for the files.") var out = "."
 
-        func run() async throws {
-            try await reporting {
-                if rotate {
-                    _ = try await client.ask { try await $0.call("POST", "/v1/cluster/authorities/rotate") }
-                    return print("a new authority takes over; selvage cluster certs shows the progress")
-                }
-                if let issue { return try await makeClient(issue) }
-                let known: AuthoritiesAnswer = try await client.ask {
-                    try await $0.value("GET", "/v1/cluster/authorities")
-                }
-                let cluster: ClusterAnswer = try await client.ask { try await $0.value("GET", "/v1/cluster") }
-                struct Shown: Encodable {
-                    var authorities: [AuthoritiesAnswer.Authority]
-                    var nodes: [String: String]
-                }
-                let nodes = Dictionary(
-                    cluster.nodes.map { ($0.name, $0.certificateExpires) }, uniquingKeysWith: { a, _ in a })
-                try output.show(Shown(authorities: known.authorities, nodes: nodes)) {
-                    LabPrinter.table(
-                        ["AUTHORITY", "STATE", "ENDS"],
-                        known.authorities.map { [String($0.fingerprint.prefix(32)), $0.state, $0.expires] })
-                    print("")
-                    LabPrinter.table(
-                        ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
-                }
+        func perform() async throws {
+            if rotate {
+                try await client.call("POST", "/v1/cluster/authorities/rotate")
+                return print("a new authority takes over; selvage cluster certs shows the progress")
+            }
+            if let issue { return try await makeClient(issue) }
+            let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
+            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+            struct Shown: Encodable {
+                var authorities: [AuthoritiesAnswer.Authority]
+                var nodes: [String: String]
+            }
+            let nodes = Dictionary(
+                cluster.nodes.map { ($0.name, $0.certificateExpires) }, uniquingKeysWith: { a, _ in a })
+            try output.show(Shown(authorities: known.authorities, nodes: nodes)) {
+                LabPrinter.table(
+                    ["AUTHORITY", "STATE", "ENDS"],
+                    known.authorities.map { [String($0.fingerprint.prefix(32)), $0.state, $0.expires] })
+                print("")
+                LabPrinter.table(
+                    ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
             }
         }
 
@@ -190,9 +177,7 @@ extension ClusterCommand {
             let request = ClientCertificateRequest(
                 name: name, role: role, days: days,
                 certificateRequest: try CertificateRequest(key: secret, commonName: name).pem)
-            let answer: ClientCertificateAnswer = try await client.ask {
-                try await $0.value("POST", "/v1/cluster/clients", body: request)
-            }
+            let answer: ClientCertificateAnswer = try await client.value("POST", "/v1/cluster/clients", body: request)
             try Files.replace("\(out)/\(name).key", Array(try secret.pem().utf8))
             try Files.replace("\(out)/\(name).crt", Array(answer.certificate.utf8), mode: 0o644)
             try Files.replace("\(out)/authorities.pem", Array(answer.authorities.utf8), mode: 0o644)
@@ -205,25 +190,23 @@ extension ClusterCommand {
             commandName: "keys", abstract: "List, create or delete keys with which programs use the HTTP API.",
             subcommands: [List.self, Create.self, Delete.self], defaultSubcommand: List.self)
 
-        struct List: AsyncParsableCommand {
+        struct List: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "list", abstract: "List the keys, without their secrets.")
             @OptionGroup var client: ClientOptions
             @OptionGroup var output: OutputOptions
 
-            func run() async throws {
-                try await reporting {
-                    let keys: [KeyAnswer] = try await client.ask { try await $0.value("GET", "/v1/cluster/keys") }
-                    try output.show(keys) {
-                        LabPrinter.table(
-                            ["NAME", "ROLE", "CREATED", "EXPIRES"],
-                            keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never"] })
-                    }
+            func perform() async throws {
+                let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
+                try output.show(keys) {
+                    LabPrinter.table(
+                        ["NAME", "ROLE", "CREATED", "EXPIRES"],
+                        keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never"] })
                 }
             }
         }
 
-        struct Create: AsyncParsableCommand {
+        struct Create: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.")
             @OptionGroup var client: ClientOptions
@@ -232,26 +215,20 @@ extension ClusterCommand {
             @Option(help: "The key's role: viewer, tenant:NAME or operator.") var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
 
-            func run() async throws {
-                try await reporting {
-                    let request = KeyRequest(name: name, role: role, days: days)
-                    let key: KeyAnswer = try await client.ask {
-                        try await $0.value("POST", "/v1/cluster/keys", body: request)
-                    }
-                    try output.show(key) { print(key.key ?? "") }
-                }
+            func perform() async throws {
+                let request = KeyRequest(name: name, role: role, days: days)
+                let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
+                try output.show(key) { print(key.key ?? "") }
             }
         }
 
-        struct Delete: AsyncParsableCommand {
+        struct Delete: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a key.")
             @OptionGroup var client: ClientOptions
             @Argument(help: "Its name.") var name: String
 
-            func run() async throws {
-                try await reporting {
-                    _ = try await client.ask { try await $0.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))") }
-                }
+            func perform() async throws {
+                try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")
             }
         }
     }

@@ -51,7 +51,7 @@ extension ClusterCommand {
         return text.split(separator: ".").first.map(String.init) ?? "node"
     }
 
-    struct Init: AsyncParsableCommand {
+    struct Init: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "init", abstract: "Create a cluster with its certificate authority and its first node.",
             discussion: "Run it once, on one host; then start the node: selvage node.")
@@ -59,24 +59,22 @@ extension ClusterCommand {
         @Option(help: "Name of the cluster.") var cluster = "selvage"
         @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
 
-        func run() async throws {
-            try await reporting {
-                guard isValidName(cluster) else {
-                    throw Complaint("--cluster \(cluster): use letters, digits, - and .", ExitStatus.usage)
-                }
-                let id = try Founding.found(
-                    node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds)
-                print(
-                    """
-                    Cluster \(cluster) (\(id)) has its first node, \(node.name).
-                    Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
-                    Let others join:      selvage cluster token
-                    """)
+        func perform() async throws {
+            guard isValidName(cluster) else {
+                throw Complaint("--cluster \(cluster): use letters, digits, - and .", ExitStatus.usage)
             }
+            let id = try Founding.found(
+                node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds)
+            print(
+                """
+                Cluster \(cluster) (\(id)) has its first node, \(node.name).
+                Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                Let others join:      selvage cluster token
+                """)
         }
     }
 
-    struct Token: AsyncParsableCommand {
+    struct Token: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "token", abstract: "Create a token for a single node to join; or list or delete tokens.")
         @OptionGroup var client: ClientOptions
@@ -87,34 +85,28 @@ extension ClusterCommand {
         @Flag(help: "List the tokens.") var list = false
         @Option(help: "Delete the token with this id.") var delete: String?
 
-        func run() async throws {
-            try await reporting {
-                if let delete {
-                    _ = try await client.ask {
-                        try await $0.call("DELETE", "/v1/cluster/tokens/\(percentEncoded(delete))")
-                    }
-                    return
-                }
-                if list {
-                    let tokens: [TokenAnswer] = try await client.ask { try await $0.value("GET", "/v1/cluster/tokens") }
-                    try output.show(tokens) {
-                        LabPrinter.table(
-                            ["ID", "ROLE", "EXPIRES", "USED BY"],
-                            tokens.map { [$0.id, $0.role, $0.expires, $0.usedBy ?? "-"] })
-                    }
-                    return
-                }
-                let seconds = try parseDuration(ttl)
-                let request = TokenRequest(seconds: seconds, role: role)
-                let token: TokenAnswer = try await client.ask {
-                    try await $0.value("POST", "/v1/cluster/tokens", body: request)
-                }
-                try output.show(token) { print(token.token ?? "") }
+        func perform() async throws {
+            if let delete {
+                try await client.call("DELETE", "/v1/cluster/tokens/\(percentEncoded(delete))")
+                return
             }
+            if list {
+                let tokens: [TokenAnswer] = try await client.value("GET", "/v1/cluster/tokens")
+                try output.show(tokens) {
+                    LabPrinter.table(
+                        ["ID", "ROLE", "EXPIRES", "USED BY"],
+                        tokens.map { [$0.id, $0.role, $0.expires, $0.usedBy ?? "-"] })
+                }
+                return
+            }
+            let seconds = try parseDuration(ttl)
+            let request = TokenRequest(seconds: seconds, role: role)
+            let token: TokenAnswer = try await client.value("POST", "/v1/cluster/tokens", body: request)
+            try output.show(token) { print(token.token ?? "") }
         }
     }
 
-    struct Join: AsyncParsableCommand {
+    struct Join: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "join", abstract: "Make this host a node of a cluster, with a token.",
             discussion:
@@ -122,21 +114,22 @@ extension ClusterCommand {
         )
         @Argument(help: "The output of selvage cluster token.") var token: String
         @OptionGroup var node: NodeOptions
-        @Option(help: "File with the routers through which this host is reached. The node keeps a copy. See docs/underlay.md.")
+        @Option(
+            help:
+                "File with the routers through which this host is reached. The node keeps a copy. See docs/underlay.md."
+        )
         var underlay: String?
 
-        func run() async throws {
-            try await reporting {
-                guard let parsed = Founding.Token(token) else {
-                    throw Complaint("the token is incomplete: copy the whole output of selvage cluster token")
-                }
-                let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
-                print(
-                    """
-                    \(node.name) joined cluster \(cluster) and becomes a \(role).
-                    Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
-                    """)
+        func perform() async throws {
+            guard let parsed = Founding.Token(token) else {
+                throw Complaint("the token is incomplete: copy the whole output of selvage cluster token")
             }
+            let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
+            print(
+                """
+                \(node.name) joined cluster \(cluster) and becomes a \(role).
+                Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                """)
         }
 
         /// Starts the underlay's routing daemon first, if the host is reached by routing: the other nodes are unreachable

@@ -20,71 +20,65 @@ struct ClusterCommand: AsyncParsableCommand {
             Transfer.self, Upgrade.self, SnapshotCommand.self, Recover.self, Certs.self, Keys.self,
         ])
 
-    struct List: AsyncParsableCommand {
+    struct List: ReportingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the nodes.")
         @OptionGroup var client: ClientOptions
         @OptionGroup var output: OutputOptions
 
-        func run() async throws {
-            try await reporting {
-                let cluster: ClusterAnswer = try await client.ask { try await $0.value("GET", "/v1/cluster") }
-                try output.show(cluster.nodes) {
-                    LabPrinter.table(
-                        [
-                            "NAME", "ID", "ROLE", "LEADER", "STATUS", "BEHIND", "LAST CONTACT", "GOSSIP",
-                            "PEER ADDRESS",
-                            "VERSION",
-                        ],
-                        cluster.nodes.map { node in
-                            let wanted = node.role == node.wanted ? "" : " (to be \(node.wanted))"
-                            return [
-                                node.name, node.id, node.role + wanted, node.isLeader ? "yes" : "", node.status,
-                                node.isLeader
-                                    ? "0"
-                                    : node.matchIndex.map { "\(cluster.lastIndex > $0 ? cluster.lastIndex - $0 : 0)" }
-                                        ?? "-",
-                                node.lastContactSeconds.map { "\(milliseconds($0)) ms" } ?? "-", node.gossip ?? "-",
-                                node.peerAddress,
-                                node.version,
-                            ]
-                        })
-                }
-                if cluster.leader == nil {
-                    note("there is no leader, so STATUS is only this node's view; selvage cluster status shows more")
-                    throw ExitCode(ExitStatus.unavailable)
-                }
+        func perform() async throws {
+            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+            try output.show(cluster.nodes) {
+                LabPrinter.table(
+                    [
+                        "NAME", "ID", "ROLE", "LEADER", "STATUS", "BEHIND", "LAST CONTACT", "GOSSIP",
+                        "PEER ADDRESS",
+                        "VERSION",
+                    ],
+                    cluster.nodes.map { node in
+                        let wanted = node.role == node.wanted ? "" : " (to be \(node.wanted))"
+                        return [
+                            node.name, node.id, node.role + wanted, node.isLeader ? "yes" : "", node.status,
+                            node.isLeader
+                                ? "0"
+                                : node.matchIndex.map { "\(cluster.lastIndex > $0 ? cluster.lastIndex - $0 : 0)" }
+                                    ?? "-",
+                            node.lastContactSeconds.map { "\(milliseconds($0)) ms" } ?? "-", node.gossip ?? "-",
+                            node.peerAddress,
+                            node.version,
+                        ]
+                    })
+            }
+            if cluster.leader == nil {
+                note("there is no leader, so STATUS is only this node's view; selvage cluster status shows more")
+                throw ExitCode(ExitStatus.unavailable)
             }
         }
     }
 
-    struct Status: AsyncParsableCommand {
+    struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Show the cluster's status: leader, logs, certificates, alarms.",
             discussion: "Exit status 1 when there is an alarm, 5 when there is no leader.")
         @OptionGroup var client: ClientOptions
         @OptionGroup var output: OutputOptions
 
-        func run() async throws {
-            try await reporting {
-                let cluster: ClusterAnswer = try await client.ask { try await $0.value("GET", "/v1/cluster") }
-                try output.show(cluster) { ClusterPrinter.status(cluster) }
-                if cluster.leader == nil { throw ExitCode(ExitStatus.unavailable) }
-                if !cluster.alarms.isEmpty { throw ExitCode(ExitStatus.failed) }
-            }
+        func perform() async throws {
+            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+            try output.show(cluster) { ClusterPrinter.status(cluster) }
+            if cluster.leader == nil { throw ExitCode(ExitStatus.unavailable) }
+            if !cluster.alarms.isEmpty { throw ExitCode(ExitStatus.failed) }
         }
     }
 
     /// Changes a node's role, and waits up to 10 seconds for it to take effect.
     static func setRole(_ name: String, _ role: String, _ force: Bool, _ client: ClientOptions) async throws {
-        _ = try await client.ask {
-            try await $0.call(
-                "PUT", "/v1/cluster/nodes/\(percentEncoded(name))/role/\(role)",
-                query: force ? [("force", "true")] : [])
-        }
+        try await client.call(
+            "PUT", "/v1/cluster/nodes/\(percentEncoded(name))/role/\(role)",
+            query: force ? [("force", "true")] : [])
         // The change takes effect when the node's log has caught up, usually at once.
         let deadline = ContinuousClock.now + .seconds(10)
         while ContinuousClock.now < deadline {
-            let cluster: ClusterAnswer = try await client.ask { try await $0.value("GET", "/v1/cluster") }
+            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
             if cluster.nodes.first(where: { $0.name == name })?.role == role {
                 return print("\(name) is a \(role)")
             }
@@ -93,31 +87,27 @@ struct ClusterCommand: AsyncParsableCommand {
         print("\(name) becomes a \(role) as soon as it has caught up; selvage cluster list shows when")
     }
 
-    struct Promote: AsyncParsableCommand {
+    struct Promote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.")
         @OptionGroup var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the node doesn't answer.") var force = false
 
-        func run() async throws {
-            try await reporting { try await ClusterCommand.setRole(node, "voter", force, client) }
-        }
+        func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client) }
     }
 
-    struct Demote: AsyncParsableCommand {
+    struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.")
         @OptionGroup var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
 
-        func run() async throws {
-            try await reporting { try await ClusterCommand.setRole(node, "learner", force, client) }
-        }
+        func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client) }
     }
 
-    struct Remove: AsyncParsableCommand {
+    struct Remove: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "remove", abstract: "Remove a node permanently. Its certificate is refused afterwards.",
             discussion: """
@@ -129,35 +119,28 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
 
-        func run() async throws {
-            try await reporting {
-                try confirm("Remove \(node) permanently?", yes)
-                _ = try await client.ask {
-                    try await $0.call(
-                        "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
-                }
-                print("\(node) was removed; wipe its directory before it joins again")
-            }
+        func perform() async throws {
+            try confirm("Remove \(node) permanently?", yes)
+            try await client.call(
+                "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
+            print("\(node) was removed; wipe its directory before it joins again")
         }
     }
 
-    struct Transfer: AsyncParsableCommand {
+    struct Transfer: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "transfer", abstract: "Transfer leadership to another voter.")
         @OptionGroup var client: ClientOptions
         @Argument(help: "The new leader. Default: the voter with the most recent log.") var node: String?
 
-        func run() async throws {
-            try await reporting {
-                let answer: [String: String] = try await client.ask {
-                    try await $0.value("POST", "/v1/cluster/transfer", query: node.map { [("to", $0)] } ?? [])
-                }
-                print("\(answer["leader"] ?? "?") leads")
-            }
+        func perform() async throws {
+            let answer: [String: String] = try await client.value(
+                "POST", "/v1/cluster/transfer", query: node.map { [("to", $0)] } ?? [])
+            print("\(answer["leader"] ?? "?") leads")
         }
     }
 
-    struct Upgrade: AsyncParsableCommand {
+    struct Upgrade: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "upgrade", abstract: "Finish an upgrade, when all nodes run the new version.",
             discussion: """
@@ -168,17 +151,14 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(help: "Proceed even if some nodes don't answer.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
 
-        func run() async throws {
-            try await reporting {
-                try confirm("Finish the upgrade? No node can go back to the previous version.", yes)
-                let answer: UpgradeAnswer = try await client.ask {
-                    try await $0.value("POST", "/v1/cluster/upgrade", query: force ? [("force", "true")] : [])
-                }
-                print(
-                    answer.wasFinished
-                        ? "nothing to do: the cluster is at version \(answer.version) already"
-                        : "the cluster is at version \(answer.version) now")
-            }
+        func perform() async throws {
+            try confirm("Finish the upgrade? No node can go back to the previous version.", yes)
+            let answer: UpgradeAnswer = try await client.value(
+                "POST", "/v1/cluster/upgrade", query: force ? [("force", "true")] : [])
+            print(
+                answer.wasFinished
+                    ? "nothing to do: the cluster is at version \(answer.version) already"
+                    : "the cluster is at version \(answer.version) now")
         }
     }
 }

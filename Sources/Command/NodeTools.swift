@@ -65,7 +65,7 @@ func printJSON(_ value: some Encodable) throws {
 }
 
 /// `selvage trace`.
-struct TraceCommand: AsyncParsableCommand {
+struct TraceCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "trace", abstract: "Show, step by step, what happens to a packet and why.",
         discussion: """
@@ -85,16 +85,14 @@ struct TraceCommand: AsyncParsableCommand {
     @Argument(help: "Port where the packet arrives, as tenant/device/port.") var port: String
     @Argument(help: "The packet, similar to tcpdump's output.") var packet: [String]
 
-    func run() async throws {
-        try await reporting {
-            let arguments = ["port": port, "packet": packet.joined(separator: " ")]
-            let answer = try await node.client.ask { try await $0.ask(Questions.trace, arguments, host: node.host) }
-            if json { return try printJSON(answer) }
-            show(answer)
-            for next in answer.next {
-                print("\nas it comes back, if the service lets it pass unchanged:")
-                show(next)
-            }
+    func perform() async throws {
+        let arguments = ["port": port, "packet": packet.joined(separator: " ")]
+        let answer = try await node.client.ask { try await $0.ask(Questions.trace, arguments, host: node.host) }
+        if json { return try printJSON(answer) }
+        show(answer)
+        for next in answer.next {
+            print("\nas it comes back, if the service lets it pass unchanged:")
+            show(next)
         }
     }
 
@@ -218,25 +216,25 @@ struct DatapathCommand: AsyncParsableCommand {
     func run() async throws { try await node.report(Questions.datapath, json: json) { $0.forEach(show) } }
 
     private func show(_ host: String, _ answer: DatapathAnswer) {
-            print("\(host.isEmpty ? "datapath" : host)  \(answer.kind)")
-            let width = answer.ports.map { $0.name.count }.max() ?? 0
-            let numbers = Columns.width(answer.ports.map { "\($0.number)" }, least: 4)
-            for port in answer.ports {
-                print(
-                    "  port " + pad("\(port.number)", numbers) + pad(port.name, width)
-                        + "  in \(port.receivedPackets) (\(port.receivedBytes) bytes), out \(port.sentPackets) (\(port.sentBytes) bytes)"
-                        + (port.receiveDrops > 0 ? ", \(port.receiveDrops) lost on receive" : "")
-                        + (port.sendErrors > 0 ? ", \(port.sendErrors) not sent" : "")
-                        + (port.bound.map { "  \($0)" } ?? ""))
-                if let warning = port.warning { print("       warning: \(warning)") }
-            }
-            for line in Columns.lines(answer.counters.map { ($0[0], $0[1]) }, least: 24) { print("  \(line)") }
-            for line in Columns.lines(answer.drops.map { ($0[0], $0[1]) }, least: 32) { print("  dropped: \(line)") }
+        print("\(host.isEmpty ? "datapath" : host)  \(answer.kind)")
+        let width = answer.ports.map { $0.name.count }.max() ?? 0
+        let numbers = Columns.width(answer.ports.map { "\($0.number)" }, least: 4)
+        for port in answer.ports {
+            print(
+                "  port " + pad("\(port.number)", numbers) + pad(port.name, width)
+                    + "  in \(port.receivedPackets) (\(port.receivedBytes) bytes), out \(port.sentPackets) (\(port.sentBytes) bytes)"
+                    + (port.receiveDrops > 0 ? ", \(port.receiveDrops) lost on receive" : "")
+                    + (port.sendErrors > 0 ? ", \(port.sendErrors) not sent" : "")
+                    + (port.bound.map { "  \($0)" } ?? ""))
+            if let warning = port.warning { print("       warning: \(warning)") }
+        }
+        for line in Columns.lines(answer.counters.map { ($0[0], $0[1]) }, least: 24) { print("  \(line)") }
+        for line in Columns.lines(answer.drops.map { ($0[0], $0[1]) }, least: 32) { print("  dropped: \(line)") }
     }
 }
 
 /// `selvage topology`.
-struct TopologyCommand: AsyncParsableCommand {
+struct TopologyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "topology", abstract: "Show the virtual devices as a tree.",
         discussion:
@@ -244,28 +242,25 @@ struct TopologyCommand: AsyncParsableCommand {
 
     @OptionGroup var client: ClientOptions
 
-    func run() async throws {
-        try await reporting {
-            let answer = try await client.ask { try await $0.call("GET", "/v1/export", query: [("stale", "true")]) }
-            let manifest = try ManifestReader.read(
-                String(decoding: answer.body, as: UTF8.self), file: "export", isBounded: false)
-            print("revision \(answer.headers["selvage-revision"] ?? "?")")
-            for line in tree(manifest.topology) { print(line) }
-        }
+    func perform() async throws {
+        let answer = try await client.call("GET", "/v1/export", query: [("stale", "true")])
+        let manifest = try ManifestReader.read(
+            String(decoding: answer.body, as: UTF8.self), file: "export", isBounded: false)
+        print("revision \(answer.headers["selvage-revision"] ?? "?")")
+        for line in tree(manifest.topology) { print(line) }
     }
 }
 
 /// `selvage status`.
-struct StatusCommand: AsyncParsableCommand {
+struct StatusCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show the status of nodes: datapath, bindings, problems.")
 
     @OptionGroup var node: NodeOptions
     @Flag(help: "Print JSON.") var json = false
 
-    func run() async throws {
-        try await reporting {
-            try await node.report(Questions.status, incomplete: ExitStatus.unavailable) { answers in
+    func perform() async throws {
+        try await node.report(Questions.status, incomplete: ExitStatus.unavailable) { answers in
             if json { try printJSON(answers.map(\.answer)) }
             for (_, status) in answers where !json {
                 let stale = status.staleSeconds.map { ", STALE: no leader for \(Int($0)) s" } ?? ""
@@ -278,7 +273,6 @@ struct StatusCommand: AsyncParsableCommand {
                             + (port.isBound ? "" : "  not bound: \(port.problem ?? "?")"))
                 }
                 for problem in status.problems { print("  problem: \(problem)") }
-            }
             }
         }
     }

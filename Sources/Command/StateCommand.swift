@@ -198,7 +198,7 @@ extension StateCommand {
         }
     }
 
-    struct Rotate: AsyncParsableCommand {
+    struct Rotate: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "rotate",
             abstract: "Replace the secret that encrypts flow state between nodes.",
@@ -208,11 +208,9 @@ extension StateCommand {
                 """)
         @OptionGroup var client: ClientOptions
 
-        func run() async throws {
-            try await reporting {
-                _ = try await client.ask { try await $0.call("POST", "/v1/cluster/state-secrets/rotate") }
-                print("a new secret takes over; selvage state peers shows the progress")
-            }
+        func perform() async throws {
+            try await client.call("POST", "/v1/cluster/state-secrets/rotate")
+            print("a new secret takes over; selvage state peers shows the progress")
         }
     }
 }

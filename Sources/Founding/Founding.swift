@@ -65,16 +65,8 @@ package enum Founding {
         try directory.create()
         let cluster = hexadecimal(Cryptography.random(16))
         let identity = PeerIdentity(cluster: cluster, node: NodeID(Cryptography.randomID()))
-        let now = wallSeconds()
-        let authority = try makeAuthority(ofCluster: name)
-        try write(authority, directory)
-        let key = try PrivateKey()
-        let certificate = try authority.sign(
-            CertificateRequest(key: key, commonName: node.name),
-            names: names(identity, node.name, [node.peerAddress, node.apiAddress]), from: now - clockSkew,
-            until: now + lifetime)
-        try directory.write(authorities: [authority.certificate])
-        try directory.write(certificate, key)
+        let names = names(identity, node.name, [node.peerAddress, node.apiAddress])
+        _ = try writeFirstCertificates(cluster: name, node: node.name, names, in: directory, lifetime: lifetime)
         directory.removeStore()
         try LogStore.create(path: directory.logFile, owner: identity, members: Members(voters: [identity.node]))
         try directory.write(
@@ -83,6 +75,22 @@ package enum Founding {
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
                 isFounder: true, peers: [:]))
         return cluster
+    }
+
+    /// Makes and stores the authority of a new cluster, and the certificate of its first node.
+    static func writeFirstCertificates(
+        cluster: String, node: String, _ names: CertificateNames, in directory: NodeDirectory, lifetime: Int64
+    ) throws -> (Authority, Certificate) {
+        let now = wallSeconds()
+        let authority = try makeAuthority(ofCluster: cluster)
+        try write(authority, directory)
+        let key = try PrivateKey()
+        let certificate = try authority.sign(
+            CertificateRequest(key: key, commonName: node), names: names, from: now - clockSkew,
+            until: now + lifetime)
+        try directory.write(authorities: [authority.certificate])
+        try directory.write(certificate, key)
+        return (authority, certificate)
     }
 
     /// Makes an authority for a cluster of this name.

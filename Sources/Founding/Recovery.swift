@@ -158,20 +158,13 @@ extension Founding {
     ) throws -> (state: ClusterState, identity: PeerIdentity) {
         let cluster = hexadecimal(Cryptography.random(16))
         let peer = PeerIdentity(cluster: cluster, node: identity.id)
-        let now = wallSeconds()
-        let authority = try makeAuthority(ofCluster: identity.clusterName)
-        try write(authority, directory)
-        let key = try PrivateKey()
-        let certificate = try authority.sign(
-            CertificateRequest(key: key, commonName: identity.name),
-            names: names(peer, identity.name, [identity.peerAddress, identity.apiAddress]), from: now - clockSkew,
-            until: now + lifetime)
-        try directory.write(authorities: [authority.certificate])
-        try directory.write(certificate, key)
+        let names = names(peer, identity.name, [identity.peerAddress, identity.apiAddress])
+        let (authority, certificate) = try writeFirstCertificates(
+            cluster: identity.clusterName, node: identity.name, names, in: directory, lifetime: lifetime)
         let fingerprint = hexadecimal(authority.certificate.fingerprint)
         var node = NodeRecord(
             id: identity.id, name: identity.name, role: .voter, peerAddress: identity.peerAddress,
-            apiAddress: identity.apiAddress, version: version, joined: now)
+            apiAddress: identity.apiAddress, version: version, joined: wallSeconds())
         node.certificate = CertificateRecord(
             serial: certificate.serial, authority: fingerprint, notAfter: certificate.notAfter)
         let record = AuthorityRecord(

@@ -51,7 +51,7 @@ struct BirdProcess {
         )
         .start()
         do { return BirdProcess(pid: pid, watch: try ProcessWatch([pid], shutdownRelay: shutdownRelay)) } catch {
-            kill(pid)
+            killChild(pid)
             throw error
         }
     }
@@ -73,12 +73,6 @@ struct BirdProcess {
             if cl_wait(pid, 1, &status) != 0 { return }
             usleep(10_000)
         }
-        Self.kill(pid)
-    }
-
-    private static func kill(_ pid: Int32) {
-        Glibc.kill(pid, SIGKILL)
-        var status: Int32 = 0
-        _ = cl_wait(pid, 0, &status)
+        killChild(pid)
     }
 }

@@ -37,7 +37,9 @@ struct DaemonLog {
     /// Empties a log that has grown too long. Daemons append, so they go on at its start.
     func trim() {
         var status = stat()
-        if fstat(descriptor.number, &status) == 0, status.st_size > Self.longestBytes { ftruncate(descriptor.number, 0) }
+        if fstat(descriptor.number, &status) == 0, status.st_size > Self.longestBytes {
+            ftruncate(descriptor.number, 0)
+        }
     }
 }
 
@@ -70,8 +72,7 @@ enum ShortProgram {
         let deadline = monotonicNanoseconds() + patience
         while cl_wait(pid, 1, &status) == 0 {
             if monotonicNanoseconds() > deadline {
-                Glibc.kill(pid, SIGKILL)
-                _ = cl_wait(pid, 0, &status)
+                killChild(pid)
                 throw GatewayError("\(program) took too long and was killed")
             }
             usleep(2000)

@@ -36,9 +36,12 @@ struct ProcessWatch {
     }
 
     /// Ends the watch. Call it before the daemons end, because others may get their process IDs afterwards.
-    func end() {
-        Glibc.kill(pid, SIGKILL)
-        var status: Int32 = 0
-        _ = cl_wait(pid, 0, &status)
-    }
+    func end() { killChild(pid) }
+}
+
+/// Kills a child process, and waits for its end.
+func killChild(_ pid: Int32) {
+    kill(pid, SIGKILL)
+    var status: Int32 = 0
+    _ = cl_wait(pid, 0, &status)
 }
