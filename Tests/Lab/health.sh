@@ -113,7 +113,7 @@ is() { health "$1" "$2" | grep -E "$3"; }
 becomes() { eventually 15 is "$@" || { "$selvage" member "shop/$1" --lab $lab; fail "$2 of $1 does not become $3"; }; }
 becomes tcp 10.0.1.11:8081 ' up +answered'
 becomes tcp 10.0.1.11:9 ' down +connection refused'
-becomes tcp 10.0.1.77:80 ' down +(no way|no answer)'
+becomes tcp 10.0.1.77:80 ' down +(unreachable|no answer)'
 becomes sick 10.0.1.11:8081 ' down +answered with status 503'
 becomes secure 10.0.1.12 ' up +answered with status 200'
 becomes secure 10.0.1.11 ' down +connection refused'
