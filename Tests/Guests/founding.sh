@@ -9,11 +9,18 @@ installed() {
     systemctl daemon-reload
 }
 
-# machine NUMBER: what a hypervisor makes for a machine that starts: an interface, and a random MAC. The machine's eth0 is a bridge, so that
-# a machine that moves can have a cable to both hosts for a while.
+# machine NUMBER: a container, with the interface and the random MAC that podman gives it. The machine's eth0 is a bridge, so that a
+# machine that moves can have a cable to both hosts for a while.
 machine() {
-    ip netns add "vm$1"
-    ip link add "tap$1" mtu 1450 type veth peer name cable1 mtu 1450 netns "vm$1"
+    install -D /bin/busybox /srv/machine/sleep
+    podman network create --internal --disable-dns --ipam-driver none --opt mtu=1450 machines
+    podman run --detach --pidfile /run/machine --network machines:interface_name=cable1 --rootfs /srv/machine /sleep 1d
+    ip netns attach "vm$1" "$(cat /run/machine)"
+    # The host's end leaves podman's bridge, to become a port.
+    veth=$(ls /sys/class/net/podman1/brif)
+    ip link set "$veth" down nomaster
+    ip link set "$veth" name "tap$1"
+    ip -n "vm$1" addr flush dev cable1
     ip addr add fe80::1/64 dev "tap$1" nodad       # Here a machine would find its host's services.
     ip link set "tap$1" up
     ip netns exec "vm$1" bash --norc -euc "

@@ -56,7 +56,12 @@ reaches() { at "$1" ping -c 1 -W 1 "$2"; }
 
 # engine HOST ENGINE: has the node work with an engine.
 engine() {
-    runs "$@" || at "$1" sh -c "echo 'OPTIONS=--datapath $2' >/etc/selvage/node.env; systemctl restart selvage" && soon runs "$@"
+    runs "$@" || { at "$1" sh -c "echo 'OPTIONS=--datapath $2' >/etc/selvage/node.env" && call "$1" restart && soon runs "$@"; }
+}
+# Waits for the socket rather than for an answer: each query would take the host's only processor for a second.
+restart() {
+    systemctl restart selvage
+    until [ -S /run/selvage.sock ]; do sleep 0.5; done
 }
 runs() { at "$1" selvage status | grep " $2 datapath"; }
 
@@ -76,7 +81,8 @@ longest() {
         function answer(n) { if (n - last - 1 > most) most = n - last - 1; if (n > last) last = n } END { print most + 0 }' "$work/ping"
 }
 
-# cuts COMMAND...: runs it while vm2 pings vm1 20 times a second, and until 40 more were answered. No second may pass without an answer.
+# cuts COMMAND...: runs it while vm2 pings vm1 20 times a second, and until 40 more were answered. No second may pass without an answer,
+# or as many milliseconds as `most` says.
 # Only pings that were lost count, not late ones: an emulated host stands still at times, and what is on its way to it waits.
 cuts() {
     local ping status
@@ -87,7 +93,7 @@ cuts() {
     at h2 sh -c 'kill -INT $(cat /run/ping)'; wait $ping
     tail -n 3 "$work/ping"
     seen=$(($(longest) * 50))
-    [ "$seen" -lt 1000 ] || status=1
+    [ "$seen" -lt "${most:-1000}" ] || status=1
     seen="cut off for $seen ms"
     ! grep -q DUP "$work/ping" || { status=1; seen="$seen, pings answered twice"; }
     return $status
