@@ -31,6 +31,7 @@ run bash labs.sh
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh
 run bash others.sh
+run bash offloads.sh userspace
 # Labs with the kernel's datapath. A guest has one CPU and stands still at times: hence more room than elsewhere.
 export DATAPATH=kernel
 MOST=100 run bash ../Lab/migrate.sh "$SELVAGE"
@@ -41,6 +42,8 @@ if [ -n "$depth" ]; then
     run bash firewall.sh
     run bash nat.sh
     run bash groups.sh
+    run bash offloads.sh kernel
+    run bash ../Lab/nexthops.sh "$SELVAGE"
     # A guest that stands still, as when a node starts, does so for longer than neighbors wait who ask every 75 ms.
     BFD=250 HOLD=9 STILL=1000 QUICK=3000 SLOW=4000 EVERY=20 CONNECTIONS=4 run bash ../Lab/gateways.sh "$SELVAGE"
     MOST=250 run bash ../Lab/segments.sh "$SELVAGE"
