@@ -20,7 +20,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit lint sim floors cluster upgrade examples kernel guests bench fuzz install clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade examples kernel guests bench fuzz install clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -45,6 +45,9 @@ tests: setup-build
 # conformance suite makes network namespaces.
 unit: tests          ## the tests of the rooms; ONLY=NAME for some. While you work, CONFIG=debug is built again sooner
 	$(if $(filter 0,$(shell id -u)),,unshare --user --map-root-user )swift test -c $(CONFIG) --skip-build$(if $(ONLY), --filter $(ONLY))
+
+reference:           ## write the tables of docs/manifest.md from the declarations of fields
+	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY=ReferenceTests
 
 lint:                ## formatting and file rules
 	swift format lint --strict --recursive --parallel --configuration .swift-format Package.swift Sources Tests

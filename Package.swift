@@ -71,7 +71,8 @@ let package = Package(
         room("TLS", ["COpenSSL", .product(name: "NIOCore", package: "swift-nio")]),
 
         // Floor 2: what tenants and operators draw.
-        room("Topology", ["Wire", .product(name: "HashTreeCollections", package: "swift-collections")]),
+        room("Fields", ["Wire"]),
+        room("Topology", ["Wire", "Fields", .product(name: "HashTreeCollections", package: "swift-collections")]),
         // ... and how a cluster agrees on it.
         room("Consensus"),
         // ... and how nodes tell each other of flows.
@@ -85,11 +86,11 @@ let package = Package(
         room(
             "Store",
             [
-                "Wire", "Topology", "Consensus", "SQLite", "TLS", "Linux",
+                "Wire", "Fields", "Topology", "Consensus", "SQLite", "TLS", "Linux",
                 .product(name: "HashTreeCollections", package: "swift-collections"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
-        room("Manifest", ["Wire", "Topology", .product(name: "Yams", package: "Yams")], small),
+        room("Manifest", ["Wire", "Fields", "Topology", .product(name: "Yams", package: "Yams")], small),
 
         // Floor 4: what packets left behind, on all hosts.
         room("FlowState", ["Wire", "Simulation", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
@@ -124,7 +125,7 @@ let package = Package(
         room(
             "API",
             [
-                "Wire", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
+                "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
@@ -142,20 +143,24 @@ let package = Package(
         room(
             "Node",
             [
-                "Wire", "Topology", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest", "Agent", "Consensus",
+                "Wire", "Fields", "Topology", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest", "Agent",
+                "Consensus",
                 "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux", "Netlink", "CLinux",
                 .product(name: "NIOCore", package: "swift-nio"),
             ], small),
 
         // ... and a whole cluster on one host.
         room(
-            "Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink", "CLinux"], small),
+            "Lab",
+            ["Wire", "Fields", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink", "CLinux"],
+            small),
 
         // Floor 9: what asks nodes, and prints their answers.
         room(
             "Command",
             [
-                "Wire", "Topology", "Manifest", "Consensus", "Store", "TLS", "API", "Founding", "Lab", "Gateway",
+                "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "API", "Founding", "Lab",
+                "Gateway",
                 "Linux",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ], small),
@@ -186,7 +191,7 @@ let package = Package(
             path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
         tests("Wire"),
         tests("Topology", ["Wire"]),
-        tests("Manifest", ["Wire", "Topology"]),
+        tests("Manifest", ["Wire", "Fields", "Topology"]),
         tests("Simulation", ["Wire", "Topology"]),
         tests("Datapath", ["Wire", "Linux", "Netlink", "CLinux"]),
         tests("FlowState", ["Wire", "Simulation", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import FoundationEssentials
 import NIOCore
 import Store
@@ -24,6 +25,8 @@ struct Call: Sendable {
     /// `Last-Event-ID`: the id of the last server-sent event that the client got before it lost its connection.
     var lastEventID: String?
     var body: ByteBuffer
+    /// The body, if it is JSON. It fits the endpoint's schema.
+    var json = Value.null
     /// Whether the caller still is who it was: keys end, nodes are removed.
     var isStillKnown: @Sendable () -> Bool = { true }
 
@@ -73,96 +76,6 @@ struct Call: Sendable {
         throw .init(403, "forbidden", "You may not", "\(caller.name) may not see this")
     }
 
-    /// Makes sure that the caller may make an object what it is to be. What a host's interface is used for is the operator's.
-    func mayPut(_ object: TopologyObject, _ topology: Topology) throws(APIError) {
-        if case .port(let port) = object, port.isMonitor {
-            throw .invalid(
-                port.path.description, "is the port that the cluster checks members of pools by", "choose another name")
-        }
-        guard case .tenant? = caller.role else { return }
-        func refusal(_ text: String) -> APIError {
-            .init(403, "forbidden", "You may not", "\(caller.name) may not \(text)")
-        }
-        switch object {
-        case .bridge(let bridge):
-            let resolvers = bridge.names?.resolvers ?? []
-            if !resolvers.isEmpty, topology.bridges[bridge.path]?.names?.resolvers != resolvers {
-                throw refusal("name servers that hosts ask: \(bridge.path) dns forward is the operator's")
-            }
-        case .port(let port):
-            let known = topology.ports[port.path]
-            if port.quality != known?.quality ?? PortQuality() {
-                throw refusal(
-                    "change what \(port.path) may send and get: qos is the operator's, leave it as it is")
-            }
-            // What the operator put in the way neither comes nor goes by the tenant.
-            func others(_ services: [ServiceHop]?) -> [ServiceHop] {
-                (services ?? []).filter { $0.ports.contains { $0.device.tenant != port.path.device.tenant } }
-            }
-            if others(port.services) != others(known?.services) {
-                throw refusal(
-                    "change services of \(port.path) at ports of other tenants: that is the operator's, leave them as they are"
-                )
-            }
-            if port.segment != known?.segment || known?.segment != nil && port.vlan != known?.vlan
-                || known?.vxlan != nil && port.vlan != known?.vlan
-            {
-                throw refusal(
-                    "change segment and VLANs of \(port.path): what leads outside is the operator's, leave them as they are"
-                )
-            }
-            if port.vxlan != known?.vxlan {
-                throw refusal(
-                    "change vxlan of \(port.path): end points outside are the operator's, leave them as they are")
-            }
-            // It is a program on the host, and what it says is said to the world.
-            if port.uplink != known?.uplink {
-                throw refusal(
-                    "change peers, snippet and daemon of \(port.path): uplinks are the operator's, leave them as they are"
-                )
-            }
-            if case .exterior = port.attachment, known?.attachment != port.attachment {
-                throw refusal("bind \(port.path) to an interface: that is the operator's")
-            }
-        case .router(let router):
-            if router.bgp != topology.routers[router.path]?.bgp {
-                throw refusal("change bgp of \(router.path): that is the operator's, leave it as it is")
-            }
-        case .mirror(let mirror):
-            switch mirror.target {
-            case .port(let port) where port.device.tenant == mirror.path.tenant: break
-            case .port(let port): try mayWrite(port.device.tenant)
-            case .gre, .erspan, .ipfix:
-                // To look at more packets is work for all who share the hosts.
-                if mirror.target.isRecord, var known = topology.mirrors[mirror.path], known.target == mirror.target {
-                    known.isEnabled = mirror.isEnabled
-                    if known != mirror {
-                        throw refusal(
-                            "change what \(mirror.path) tells of: that is the operator's; you may switch it on and off")
-                    }
-                }
-                if topology.mirrors[mirror.path]?.target != mirror.target {
-                    throw refusal("have hosts send copies to \(mirror.target): that is the operator's")
-                }
-            }
-        default: break
-        }
-    }
-
-    /// Makes sure that the caller may delete what goes with an object: the far ends of links may be others'.
-    func mayDelete(_ key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) {
-        guard cascade, case .tenant? = caller.role else { return }
-        let ports: [Port] =
-            switch key {
-            case .port(let path): topology.ports[path].map { [$0] } ?? []
-            case .bridge(let path), .router(let path): Array(topology.ports.linked(of: path))
-            case .host, .zone, .chain, .portGroup, .addressGroup, .securityGroup, .pool, .mirror, .tenant: []
-            }
-        for port in ports {
-            if case .peer(let other) = port.attachment { try mayWrite(other.device.tenant) }
-        }
-    }
-
     /// Makes sure that the caller may change what belongs to a tenant, or to the operator.
     func mayWrite(_ tenant: String?) throws(APIError) {
         switch caller.role {
@@ -199,7 +112,7 @@ struct Reply: Sendable {
     }
 
     static func error(_ error: APIError) -> Reply {
-        var members: [String: JSON] = [
+        var members: [String: Value] = [
             "type": .string("urn:selvage:problem:\(error.type)"), "title": .string(error.title),
             "status": .integer(error.status), "detail": .string(error.detail),
         ]
@@ -210,7 +123,7 @@ struct Reply: Sendable {
                 })
         }
         var reply =
-            (try? Reply.json(JSON.object(members), status: error.status))
+            (try? Reply.json(Value.object(members), status: error.status))
             ?? Reply(status: error.status, type: "", body: .none)
         reply.type = "application/problem+json"
         reply.headers = error.headers

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import FoundationEssentials
 import Manifest
 import NIOCore
@@ -34,36 +35,9 @@ struct ChangeEndpoints {
 
     var all: [Endpoint] { [transaction, apply, export, watch] }
 
-    private struct TransactionRequest: Decodable {
-        struct Condition: Decodable {
-            var kind: String
-            var name: String
-            var revision: UInt64
-        }
-        struct Operation: Decodable {
-            var kind: String
-            var name: String
-            var action: String
-            var cascade: Bool?
-            var bridge: BridgeResource?
-            var router: RouterResource?
-            var port: PortResource?
-            var host: HostResource?
-            var zone: ZoneResource?
-            var chain: ChainResource?
-            var portGroup: PortGroupResource?
-            var addressGroup: AddressGroupResource?
-            var securityGroup: SecurityGroupResource?
-            var pool: PoolResource?
-            var mirror: MirrorResource?
-            var tenant: TenantResource?
-        }
-        var preconditions: [Condition]?
-        var operations: [Operation]
-    }
-
-    private static func key(_ kind: String, _ name: String) throws(APIError) -> ObjectKey {
-        guard let kind = ObjectKey.Kind(rawValue: kind), let key = ObjectKey(kind, name) else {
+    private static func key(_ item: Value) throws(APIError) -> ObjectKey {
+        let (kind, name) = (item["kind"]?.text ?? "", item["name"]?.text ?? "")
+        guard let kind = ObjectKind.named(kind), let key = ObjectKey(kind, name) else {
             throw .invalid(name, "is not the name of a \(kind)", "write tenant/device/port, tenant/device or a name")
         }
         return key
@@ -78,56 +52,30 @@ struct ChangeEndpoints {
             answers: [.init(status: 200, text: "It was done.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
         ) { [node] call in
-            let request: TransactionRequest = try call.decode()
             var conditions: [Transaction.Precondition] = []
-            for condition in request.preconditions ?? [] {
-                let key = try ChangeEndpoints.key(condition.kind, condition.name)
+            for condition in call.json["preconditions"]?.items ?? [] {
+                let key = try ChangeEndpoints.key(condition)
                 try call.mayRead(key.tenant)
-                conditions.append(.revision(key, condition.revision))
+                conditions.append(.revision(key, condition["revision"]?.text.flatMap(UInt64.init) ?? 0))
             }
             var operations: [Transaction.Operation] = []
             let topology = node.replica.state.topology
-            for operation in request.operations {
-                let key = try ChangeEndpoints.key(operation.kind, operation.name)
-                try call.mayWrite(key.tenant)
-                let made = try ChangeEndpoints.operation(operation, key, topology)
-                switch made {
-                case .put(var object):
-                    object.keepRecords(of: topology[key])
-                    try call.mayPut(object, topology)
-                    operations.append(.put(object))
-                case .delete(_, let cascade):
-                    try call.mayDelete(key, cascade: cascade, topology)
-                    operations += ObjectEndpoints.deletion(key, cascade, topology)
-                default: operations.append(made)
+            for operation in call.json["operations"]?.items ?? [] {
+                let key = try ChangeEndpoints.key(operation)
+                if operation["action"] == "delete" {
+                    operations += try call.deletion(of: key, cascade: operation["cascade"] == true, topology)
+                } else if let value = operation[key.kind.identifier] {
+                    operations.append(.put(try call.object(key, from: value, topology)))
+                } else {
+                    throw APIError.invalid(
+                        key.name, "there is nothing to put",
+                        "add \(key.kind.identifier): {...} beside kind, name and action")
                 }
             }
             let revision = try await ObjectEndpoints.submit(operations, conditions, node)
             return try .json(
                 ChangeAnswer(revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node)))
         }
-    }
-
-    private static func operation(
-        _ operation: TransactionRequest.Operation, _ key: ObjectKey, _ topology: Topology
-    ) throws(APIError) -> Transaction.Operation {
-        if operation.action == "delete" { return .delete(key, cascade: operation.cascade ?? false) }
-        switch key {
-        case .bridge(let path): if let bridge = operation.bridge { return .put(try bridge.object(path)) }
-        case .router(let path): if let router = operation.router { return .put(try router.object(path)) }
-        case .port(let path): if let port = operation.port { return .put(try port.object(path, in: topology)) }
-        case .host(let name): if let host = operation.host { return .put(try host.object(name)) }
-        case .zone(let name): if let zone = operation.zone { return .put(try zone.object(name, in: topology)) }
-        case .chain(let path): if let chain = operation.chain { return .put(try chain.object(path)) }
-        case .portGroup(let path): if let group = operation.portGroup { return .put(try group.object(path)) }
-        case .addressGroup(let path): if let group = operation.addressGroup { return .put(try group.object(path)) }
-        case .securityGroup(let path): if let group = operation.securityGroup { return .put(try group.object(path)) }
-        case .pool(let path): if let pool = operation.pool { return .put(try pool.object(path)) }
-        case .mirror(let path): if let mirror = operation.mirror { return .put(try mirror.object(path)) }
-        case .tenant(let name): if let tenant = operation.tenant { return .put(try tenant.object(name)) }
-        }
-        throw .invalid(
-            key.name, "there is nothing to put", "say \(key.kind.rawValue): {...} beside kind, name and action")
     }
 
     // MARK: - Manifests
@@ -162,7 +110,7 @@ struct ChangeEndpoints {
                 let (plan, note) = try ChangeEndpoints.plan(text, call, state, keep)
                 let items = plan.items.filter(\.isVisible).map {
                     PlanAnswer.Item(
-                        action: $0.action.rawValue, kind: $0.key.kind.rawValue, name: $0.key.name, changes: $0.changes)
+                        action: $0.action.rawValue, kind: $0.key.kind.name, name: $0.key.name, changes: $0.changes)
                 }
                 if dryRun || plan.isEmpty {
                     let waited = dryRun ? nil : try await ObjectEndpoints.wait(call, state.topology.revision, node)
@@ -232,7 +180,7 @@ struct ChangeEndpoints {
             let tenant = call.query["tenant"]
             try call.mayRead(tenant)
             let state = try await ObjectEndpoints.state(call, node)
-            let text = ManifestWriter.write(state.topology.seen(by: call.caller), tenant: tenant)
+            let text = ManifestWriter.write(state.topology, tenant: tenant, hidesSecrets: !call.caller.seesSecrets)
             return Reply(
                 status: 200, type: "application/yaml",
                 headers: [("Selvage-Revision", "\(state.topology.revision)")],

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Store
 import Topology
 
@@ -6,7 +7,7 @@ import Topology
 struct Page: Encodable {
     /// The revision of the topology that it is of.
     var revision: UInt64
-    var items: [Resource]
+    var items: [Value]
     /// Where the next page goes on; none: this was the last.
     var next: String?
 }
@@ -19,44 +20,16 @@ package struct ChangeAnswer: Codable, Sendable {
     package var wait: WaitAnswer?
 }
 
-extension ObjectKey.Kind.Naming {
-    /// Names that make up one.
-    var parts: Int {
-        switch self {
-        case .plain: 1
-        case .ofTenant: 2
-        case .ofDevice: 3
-        }
-    }
-}
-
-extension ObjectKey.Kind {
-    /// The path of one object of the kind.
-    var path: String {
-        switch naming {
-        case .ofTenant: "/v1/\(plural)/{tenant}/{name}"
-        case .ofDevice: "/v1/\(plural)/{tenant}/{device}/{name}"
-        case .plain: "/v1/\(plural)/{name}"
-        }
-    }
-
+extension ObjectKind {
+    /// The route of one object.
+    var path: String { "/v1/\(plural)" + naming.parts.map { "/{\($0)}" }.joined() }
     var parameters: [Endpoint.Parameter] {
-        switch naming {
-        case .ofTenant: [.path("tenant", "The tenant."), .path("name", "The \(words)'s own name.")]
-        case .ofDevice:
-            [.path("tenant", "The tenant."), .path("device", "The device."), .path("name", "The \(words)'s own name.")]
-        case .plain: [.path("name", "Its name.")]
-        }
+        naming.parts.map { .path($0, $0 == "name" ? "The \(words)'s own name." : "The \($0).") }
     }
 
     func key(_ call: Call) throws(APIError) -> ObjectKey {
-        let name =
-            switch naming {
-            case .ofTenant: "\(call.part("tenant"))/\(call.part("name"))"
-            case .ofDevice: "\(call.part("tenant"))/\(call.part("device"))/\(call.part("name"))"
-            case .plain: call.part("name")
-            }
-        guard let key = ObjectKey(self, name) else { throw .notFound("\(rawValue) \(name)") }
+        let path = naming.parts.map(call.part).joined(separator: "/")
+        guard let key = ObjectKey(self, path) else { throw .notFound("\(name) \(path)") }
         return key
     }
 }
@@ -66,7 +39,7 @@ struct ObjectEndpoints {
     let node: any NodeInterface
 
     var all: [Endpoint] {
-        ObjectKey.Kind.allCases.flatMap { [list($0), create($0), read($0), replace($0), delete($0)] }
+        ObjectKind.all.flatMap { [list($0), create($0), read($0), replace($0), delete($0)] }
     }
 
     /// The state to answer from.
@@ -95,19 +68,20 @@ struct ObjectEndpoints {
 
     // MARK: - Reading
 
-    private func list(_ kind: ObjectKey.Kind) -> Endpoint {
+    private func list(_ kind: ObjectKind) -> Endpoint {
         var parameters: [Endpoint.Parameter] = [
             .query("limit", .integer(1...5000), "Objects in one answer; 500 unless said."),
             .query(
-                "after", .name(kind.naming.parts),
+                "after", .name(kind.naming.rawValue),
                 "Go on behind the object of this name: `next` of the page before."), .stale,
         ]
         // Version 0.2.0 of the command sends these whatever it lists.
         let ignored = "Taken, and of no effect on \(kind.plural)."
         let filters: [Endpoint.Parameter] = [
             .query("tenant", .string(), kind.naming == .plain ? ignored : "Only what belongs to this tenant."),
-            .query("device", .string(), kind == .port ? "Only ports of this device, `tenant/device`." : ignored),
-            .query("host", .string(), kind == .port ? "Only ports on this host." : ignored),
+            .query(
+                "device", .string(), kind.naming == .ofDevice ? "Only ports of this device, `tenant/device`." : ignored),
+            .query("host", .string(), kind.naming == .ofDevice ? "Only ports on this host." : ignored),
         ]
         parameters = filters + parameters
         return Endpoint(
@@ -122,63 +96,32 @@ struct ObjectEndpoints {
             }
             if kind.naming == .plain { try call.mayRead(nil) }
             let state = try await ObjectEndpoints.state(call, node)
-            var keys = ObjectEndpoints.keys(kind, call, state.topology)
+            var keys = state.topology.keys(
+                of: kind, tenant: call.query["tenant"], device: call.query["device"], host: call.query["host"]
+            ).map { (key: $0, name: $0.name) }
             if let after = call.query["after"] {
-                guard let last = ObjectKey(kind, after) else {
+                guard ObjectKey(kind, after) != nil else {
                     throw APIError(
                         400, "bad-request", "The request can't be read",
-                        "after=\(after): not the name of a \(kind.rawValue)")
+                        "after=\(after): not the name of a \(kind.name)")
                 }
-                keys.removeAll { $0 <= last }
+                keys.removeAll { $0.name <= after }
             }
-            let page = keys.prefix(limit)
+            let page = keys.sorted { $0.name < $1.name }.prefix(limit).map(\.key)
             return try .json(
                 Page(
                     revision: state.topology.revision,
                     items: page.compactMap { key in
-                        state.topology[key].map { Resource($0.seen(by: call.caller), state.version(of: key)) }
+                        state.topology[key].map { call.caller.json($0, state.version(of: key)) }
                     }, next: keys.count > limit ? page.last?.name : nil))
         }
     }
 
-    /// Keys in order of name, of what the filters leave.
-    private static func keys(_ kind: ObjectKey.Kind, _ call: Call, _ topology: Topology) -> [ObjectKey] {
-        let tenant = call.query["tenant"]
-        func isWanted(_ path: DevicePath) -> Bool { tenant == nil || path.tenant == tenant }
-        let keys: [ObjectKey]
-        switch kind {
-        case .bridge: keys = topology.bridges.keys.filter(isWanted).map(ObjectKey.bridge)
-        case .router: keys = topology.routers.keys.filter(isWanted).map(ObjectKey.router)
-        case .host: keys = topology.hosts.keys.map(ObjectKey.host)
-        case .zone: keys = topology.zones.keys.map(ObjectKey.zone)
-        case .chain: keys = topology.chains.keys.filter(isWanted).map(ObjectKey.chain)
-        case .portGroup: keys = topology.portGroups.keys.filter(isWanted).map(ObjectKey.portGroup)
-        case .addressGroup: keys = topology.addressGroups.keys.filter(isWanted).map(ObjectKey.addressGroup)
-        case .securityGroup: keys = topology.securityGroups.keys.filter(isWanted).map(ObjectKey.securityGroup)
-        case .pool: keys = topology.pools.keys.filter(isWanted).map(ObjectKey.pool)
-        case .mirror: keys = topology.mirrors.keys.filter(isWanted).map(ObjectKey.mirror)
-        case .tenant: keys = topology.settings.keys.map(ObjectKey.tenant)
-        case .port:
-            let paths: [PortPath]
-            if let host = call.query["host"] {
-                paths = topology.ports.bound(to: host).values.flatMap(\.self)
-            } else if let device = call.query["device"] {
-                paths = DevicePath(device).map { topology.ports.ports(of: $0).map(\.path) } ?? []
-            } else {
-                paths = Array(topology.ports.keys)
-            }
-            let device = call.query["device"]
-            keys = paths.filter { isWanted($0.device) && (device == nil || $0.device.description == device) }
-                .map(ObjectKey.port)
-        }
-        return keys.map { ($0, $0.name) }.sorted { $0.1 < $1.1 }.map(\.0)
-    }
-
-    private func read(_ kind: ObjectKey.Kind) -> Endpoint {
+    private func read(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
-            method: .get, path: kind.path, id: "get-\(kind.rawValue)", tag: kind.plural,
-            summary: "One \(kind.rawValue).", access: .known, parameters: kind.parameters + [.stale],
-            answers: [.init(status: 200, text: "The \(kind.rawValue).", schema: Schemas.object(kind))],
+            method: .get, path: kind.path, id: "get-\(kind.name)", tag: kind.plural,
+            summary: "One \(kind.name).", access: .known, parameters: kind.parameters + [.stale],
+            answers: [.init(status: 200, text: "The \(kind.name).", schema: Schemas.object(kind))],
             problems: [404, 503]
         ) { [node] call in
             let key = try kind.key(call)
@@ -200,40 +143,40 @@ struct ObjectEndpoints {
             headers.append(("Selvage-Lagging", wait.lagging.joined(separator: ",")))
             headers.append(("Selvage-Unreachable", wait.unreachable.joined(separator: ",")))
         }
-        return try .json(Resource(object.seen(by: caller), version), status: status, headers: headers)
+        return try .json(caller.json(object, version), status: status, headers: headers)
     }
 
     // MARK: - Changing
 
-    private func create(_ kind: ObjectKey.Kind) -> Endpoint {
+    private func create(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
-            method: .post, path: "/v1/\(kind.plural)", id: "create-\(kind.rawValue)", tag: kind.plural,
-            summary: "Make a \(kind.rawValue) that is not there yet.", access: .known,
+            method: .post, path: "/v1/\(kind.plural)", id: "create-\(kind.name)", tag: kind.plural,
+            summary: "Make a \(kind.name) that is not there yet.", access: .known,
             parameters: [.wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [.init(status: 201, text: "It was made.", schema: Schemas.object(kind))],
             problems: [409, 422, 503]
         ) { [node] call in
-            let name = try ObjectEndpoints.name(kind, call)
+            let name = call.json["name"]?.text
             guard let name, let key = ObjectKey(kind, name) else {
                 throw APIError.invalid(
-                    name ?? kind.rawValue, "is not the name of a \(kind.rawValue)",
-                    "say name: \(kind == .port ? "tenant/device/port" : kind.naming == .plain ? "a name" : "tenant/name")"
+                    name ?? kind.name, "is not the name of a \(kind.name)",
+                    "set name: \(kind.naming.parts.joined(separator: "/"))"
                 )
             }
             return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], 201, node)
         }
     }
 
-    private func replace(_ kind: ObjectKey.Kind) -> Endpoint {
+    private func replace(_ kind: ObjectKind) -> Endpoint {
         var parameters = kind.parameters + [.ifMatch, .wait, .waitSeconds]
-        if kind == .port {
+        if kind.naming == .ofDevice {
             parameters.append(
                 .query("moves", .boolean, "The machine moves to the other interface: its learned MAC stays known."))
         }
         return Endpoint(
-            method: .put, path: kind.path, id: "put-\(kind.rawValue)", tag: kind.plural,
-            summary: "Make a \(kind.rawValue), or replace it.", access: .known, parameters: parameters,
+            method: .put, path: kind.path, id: "put-\(kind.name)", tag: kind.plural,
+            summary: "Make a \(kind.name), or replace it.", access: .known, parameters: parameters,
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [
                 .init(status: 200, text: "It is so now.", schema: Schemas.object(kind)),
@@ -241,19 +184,13 @@ struct ObjectEndpoints {
             ], problems: [404, 409, 412, 422, 503]
         ) { [node] call in
             let key = try kind.key(call)
-            if let name = try ObjectEndpoints.name(kind, call), name != key.name {
+            if let name = call.json["name"]?.text, name != key.name {
                 throw APIError.invalid(key.name, "the body is of \(name)", "leave name out, or say \(key.name)")
             }
             let condition = try ObjectEndpoints.condition(key, call)
             let isNew = node.replica.state.version(of: key) == nil
             return try await ObjectEndpoints.put(key, call, condition, isNew ? 201 : 200, node)
         }
-    }
-
-    /// The name in a body.
-    private static func name(_ kind: ObjectKey.Kind, _ call: Call) throws(APIError) -> String? {
-        struct Named: Decodable { var name: String? }
-        return try call.decode(Named.self).name
     }
 
     private static func condition(_ key: ObjectKey, _ call: Call) throws(APIError) -> [Transaction.Precondition] {
@@ -264,33 +201,11 @@ struct ObjectEndpoints {
         return [.revision(key, revision)]
     }
 
-    /// The object that a body is.
-    static func object(_ key: ObjectKey, _ call: Call, _ topology: Topology) throws(APIError) -> TopologyObject {
-        switch key {
-        case .bridge(let path): try call.decode(BridgeResource.self).object(path)
-        case .router(let path): try call.decode(RouterResource.self).object(path)
-        case .port(let path): try call.decode(PortResource.self).object(path, in: topology)
-        case .host(let name): try call.decode(HostResource.self).object(name)
-        case .zone(let name): try call.decode(ZoneResource.self).object(name, in: topology)
-        case .chain(let path): try call.decode(ChainResource.self).object(path)
-        case .portGroup(let path): try call.decode(PortGroupResource.self).object(path)
-        case .addressGroup(let path): try call.decode(AddressGroupResource.self).object(path)
-        case .securityGroup(let path): try call.decode(SecurityGroupResource.self).object(path)
-        case .pool(let path): try call.decode(PoolResource.self).object(path)
-        case .mirror(let path): try call.decode(MirrorResource.self).object(path)
-        case .tenant(let name): try call.decode(TenantResource.self).object(name)
-        }
-    }
-
     private static func put(
         _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], _ status: Int,
         _ node: any NodeInterface
     ) async throws -> Reply {
-        try call.mayWrite(key.tenant)
-        let topology = node.replica.state.topology
-        var object = try object(key, call, topology)
-        object.keepRecords(of: topology[key], isMoving: try call.flag("moves"))
-        try call.mayPut(object, topology)
+        let object = try call.object(key, from: call.json, node.replica.state.topology)
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
             // What the caller said must be so is a precondition; that it must not be there yet is not.
@@ -305,51 +220,34 @@ struct ObjectEndpoints {
 
     /// What a device can't be taken away with, in words; `nil` when it is empty.
     private static func ports(of key: ObjectKey, _ state: ClusterState) -> String? {
-        let device: DevicePath
-        switch key {
-        case .bridge(let path), .router(let path): device = path
-        default: return nil
-        }
-        let names = state.topology.ports(of: device).filter { !$0.isMonitor }.map(\.path.name)
+        let monitors = state.topology.monitors(on: key)
+        let names = state.topology.parts(of: key).filter { !monitors.contains($0) }.map(\.ownName)
         if names.isEmpty { return nil }
         let listed = names.prefix(5).joined(separator: ", ") + (names.count > 5 ? ", ..." : "")
         return "\(names.count) port\(names.count == 1 ? "" : "s"): \(listed)"
     }
 
-    /// What takes an object away: a router's own port for checks goes with it.
-    static func deletion(_ key: ObjectKey, _ cascade: Bool, _ topology: Topology) -> [Transaction.Operation] {
-        var own: [PortPath] = []
-        switch key {
-        case .router(let path) where !cascade:
-            let port = PortPath(device: path, name: Port.monitorName)
-            if topology.ports[port] != nil { own = [port] }
-        case .host(let name):
-            // Others check from then on.
-            own = topology.ports.bound(to: name).values.flatMap { $0 }.filter(\.isMonitor).sorted()
-        default: break
-        }
-        return own.map { .delete(.port($0), cascade: false) } + [.delete(key, cascade: cascade)]
-    }
-
     /// Takes an object away, with what the cluster has made of it: that may come and go meanwhile.
     private static func delete(
-        _ key: ObjectKey, _ cascade: Bool, _ conditions: [Transaction.Precondition], _ node: any NodeInterface
+        _ key: ObjectKey, _ call: Call, _ cascade: Bool, _ conditions: [Transaction.Precondition],
+        _ node: any NodeInterface
     ) async throws -> UInt64 {
         for _ in 0..<3 {
-            let operations = deletion(key, cascade, node.replica.state.topology)
+            let operations = try call.deletion(of: key, cascade: cascade, node.replica.state.topology)
             do { return try await submit(operations, conditions, node) } catch {
                 // What it was refused by is known here by now.
-                let now = deletion(key, cascade, node.replica.state.topology)
+                let now = try call.deletion(of: key, cascade: cascade, node.replica.state.topology)
                 if now.count == operations.count { throw error }
             }
         }
-        return try await submit(deletion(key, cascade, node.replica.state.topology), conditions, node)
+        return try await submit(
+            try call.deletion(of: key, cascade: cascade, node.replica.state.topology), conditions, node)
     }
 
-    private func delete(_ kind: ObjectKey.Kind) -> Endpoint {
+    private func delete(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
-            method: .delete, path: kind.path, id: "delete-\(kind.rawValue)", tag: kind.plural,
-            summary: "Take a \(kind.rawValue) away.", access: .known,
+            method: .delete, path: kind.path, id: "delete-\(kind.name)", tag: kind.plural,
+            summary: "Take a \(kind.name) away.", access: .known,
             parameters: kind.parameters + [
                 .query(
                     "cascade", .boolean, "Also take away what can't be without it: ports, and the other ends of links."),
@@ -360,11 +258,10 @@ struct ObjectEndpoints {
             let key = try kind.key(call)
             try call.mayWrite(key.tenant)
             let cascade = try call.flag("cascade")
-            try call.mayDelete(key, cascade: cascade, node.replica.state.topology)
             let conditions = try ObjectEndpoints.condition(key, call)
             let revision: UInt64
             do {
-                revision = try await ObjectEndpoints.delete(key, cascade, conditions, node)
+                revision = try await ObjectEndpoints.delete(key, call, cascade, conditions, node)
             } catch let error as APIError {
                 if error.type == "conflict", call.ifMatch != nil {
                     throw APIError(412, error.type, error.title, error.detail, problems: error.problems)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Store
 import Topology
 
@@ -23,19 +24,20 @@ struct RuleEndpoints {
                     "before", .string(), "The rule to put it before; where it is unless said, a new one at the end."),
                 .wait, .waitSeconds,
             ],
-            body: .init(type: "application/json", schema: Schemas.rule),
+            body: .init(type: "application/json", schema: Form<Rule>.record().schema),
             answers: [.init(status: 200, text: "It is so now.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
         ) { [node] call in
             let id = call.part("rule")
-            var body: RuleResource = try call.decode()
-            if let said = body.id, said != id {
+            var body = call.json
+            if let said = body["id"]?.text, said != id {
                 throw APIError.invalid(id, "the body is of rule \(said)", "leave id out, or say \(id)")
             }
-            body.id = id
+            body["id"] = .string(id)
             let before = call.query["before"]
             return try await RuleEndpoints.change(call, node) { chain throws(APIError) in
-                let rule = try body.read("chain \(chain.path)", 0)
+                var rule = Rule.blank
+                _ = try call.reading { rule.read(body, Scope($0, "\(chain.key) rule \(id)")) }
                 let place = chain.rules.firstIndex { $0.id == id }
                 if before == nil, let place {
                     chain.rules[place] = rule
@@ -77,7 +79,7 @@ struct RuleEndpoints {
         _ call: Call, _ node: any NodeInterface, _ body: (inout Chain) throws(APIError) -> Void
     ) async throws -> Reply {
         let path = DevicePath(tenant: call.part("tenant"), name: call.part("name"))
-        let key = ObjectKey.chain(path)
+        let key = ObjectKey(Chain.kind, path)
         try call.mayWrite(path.tenant)
         var attempt = 0
         while true {
@@ -89,7 +91,7 @@ struct RuleEndpoints {
             try body(&chain)
             do {
                 let revision = try await ObjectEndpoints.submit(
-                    [.put(.chain(chain))], [.revision(key, version.modified)], node)
+                    [.put(TopologyObject(chain))], [.revision(key, version.modified)], node)
                 return try .json(
                     ChangeAnswer(revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node)))
             } catch let error as APIError where error.type == "conflict" && attempt < attempts {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import FoundationEssentials
 import NIOCore
 import Store
@@ -14,7 +15,7 @@ extension ChangeEndpoints {
         var kind: String
         var name: String
         var revision: UInt64
-        var object: Resource?
+        var object: Value?
     }
 
     var watch: Endpoint {
@@ -24,7 +25,7 @@ extension ChangeEndpoints {
             parameters: [
                 .query("revision", .integer(0...Int.max), "Start after this revision. Default: now."),
                 .lastEventID,
-                .query("kind", .string(values: ObjectKey.Kind.allCases.map(\.rawValue)), "Only objects of this kind."),
+                .query("kind", .string(values: ObjectKind.all.map(\.name)), "Only objects of this kind."),
                 .query("tenant", .string(), "Only objects of this tenant."),
                 .query("seconds", .integer(0...86_400), "End after this time. Default: never."),
             ],
@@ -42,19 +43,12 @@ extension ChangeEndpoints {
                     403, "forbidden", "Permission denied",
                     "\(call.caller.name) sees tenant \(own) only: add tenant=\(own)")
             }
-            var kind: ObjectKey.Kind?
-            if let text = call.query["kind"] {
-                guard let known = ObjectKey.Kind(rawValue: text) else {
-                    throw APIError.badRequest("kind is \"\(text)\": use bridge, router, port, host or zone")
-                }
-                kind = known
-            }
+            let wanted = call.query["kind"].flatMap(ObjectKind.named)
             // A client that reconnects automatically repeats its original query, so `Last-Event-ID` takes precedence over `revision`.
             let start =
                 try call.lastEvent.map { ChangeEndpoints.resume($0, node.replica) }
                 ?? call.number("revision", 0...Int.max).map(UInt64.init)
             let seconds = try call.number("seconds", 0...86_400)
-            let wanted = kind
             return Reply(
                 status: 200, type: "text/event-stream",
                 body: .stream { send in
@@ -109,10 +103,10 @@ extension ChangeEndpoints {
                     let changes = entry.changes.filter { isWanted($0.key) }
                     for (key, object) in changes {
                         let change = Change(
-                            action: object == nil ? "delete" : "put", kind: key.kind.rawValue, name: key.name,
+                            action: object == nil ? "delete" : "put", kind: key.kind.name, name: key.name,
                             revision: entry.revision,
                             object: object.map {
-                                Resource($0.seen(by: caller), .init(created: 0, modified: entry.revision))
+                                caller.json($0, .init(created: 0, modified: entry.revision))
                             })
                         let data = String(decoding: try encoder.encode(change), as: UTF8.self)
                         events.writeImmutableBuffer(event(change.action, id: entry.revision, data))

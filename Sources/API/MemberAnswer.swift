@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 
 /// How a member of a pool is.
 package struct MemberAnswer: Codable, Sendable, Equatable {
@@ -25,12 +26,12 @@ package struct MemberAnswer: Codable, Sendable, Equatable {
     }
 
     /// The member, as the pool has it.
-    package var member: PoolMemberResource
+    package var member: Value
     /// How it is, by router.
     package var views: [View]
 
     /// Made by the node.
-    package init(member: PoolMemberResource, views: [View]) {
+    package init(member: Value, views: [View]) {
         self.member = member
         self.views = views
     }

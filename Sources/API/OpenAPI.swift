@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 
 extension APIServer {
     /// All endpoints, including the one that serves the OpenAPI document.
@@ -21,14 +22,11 @@ extension APIServer {
 
 /// Generates the OpenAPI document from the endpoints that are served, so the two always agree.
 enum OpenAPI {
-    static func document(_ endpoints: [Endpoint]) -> JSON {
-        var named: [String: JSON] = [:]
-        var paths: [String: JSON] = [:]
+    static func document(_ endpoints: [Endpoint]) -> Value {
+        var named: [String: Value] = [:]
+        var paths: [String: Value] = [:]
         for endpoint in endpoints {
-            var item: [String: JSON] = [:]
-            if case .object(let known)? = paths[endpoint.path] { item = known }
-            item[endpoint.method.rawValue.lowercased()] = operation(endpoint, &named)
-            paths[endpoint.path] = .object(item)
+            paths[endpoint.path, default: [:]][endpoint.method.rawValue.lowercased()] = operation(endpoint, &named)
         }
         _ = Schemas.problem.json(&named)
         return [
@@ -48,8 +46,8 @@ enum OpenAPI {
         ]
     }
 
-    private static func operation(_ endpoint: Endpoint, _ named: inout [String: JSON]) -> JSON {
-        var operation: [String: JSON] = [
+    private static func operation(_ endpoint: Endpoint, _ named: inout [String: Value]) -> Value {
+        var operation: [String: Value] = [
             "operationId": .string(endpoint.id), "summary": .string(endpoint.summary),
             "tags": .array([.string(endpoint.tag)]),
         ]
@@ -58,7 +56,7 @@ enum OpenAPI {
         } else {
             operation["security"] = [["key": []], ["certificate": []]]
         }
-        let parameters = endpoint.parameters.map { parameter -> JSON in
+        let parameters = endpoint.parameters.map { parameter -> Value in
             [
                 "name": .string(parameter.name), "in": .string(parameter.place.rawValue),
                 "required": .boolean(parameter.place == .path), "description": .string(parameter.text),
@@ -71,9 +69,9 @@ enum OpenAPI {
                 "required": true, "content": .object([body.type: ["schema": body.schema.json(&named)]]),
             ]
         }
-        var responses: [String: JSON] = [:]
+        var responses: [String: Value] = [:]
         for answer in endpoint.answers {
-            var response: [String: JSON] = ["description": .string(answer.text)]
+            var response: [String: Value] = ["description": .string(answer.text)]
             if let schema = answer.schema {
                 response["content"] = .object([answer.type: ["schema": schema.json(&named)]])
             }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import FoundationEssentials
 import NIOCore
 import NIOHTTP1
@@ -108,26 +109,26 @@ struct AcceptedRequest: Sendable {
     /// Executes the request.
     func answer(_ body: ByteBuffer) async -> Reply {
         do {
-            try check(body)
             var call = call
-            call.body = body
+            (call.body, call.json) = (body, try check(body))
             return try await endpoint.handle(call)
         } catch { return .error(APIError(error)) }
     }
 
     /// Checks the body against the schema in the OpenAPI document. An unknown field is an error.
-    private func check(_ bytes: ByteBuffer) throws(APIError) {
-        guard let body = endpoint.body else { return }
+    private func check(_ bytes: ByteBuffer) throws(APIError) -> Value {
+        guard let body = endpoint.body else { return .null }
         let isJSON = body.type == "application/json"
         if let type = type?.split(separator: ";").first?.lowercased(), isJSON, type != body.type {
             throw APIError(415, "media-type", "Content type not supported", "content type \(type): use \(body.type)")
         }
-        guard isJSON else { return }
-        let value: JSON
-        do { value = try JSONDecoder().decode(JSON.self, from: Data(bytes.readableBytesView)) } catch {
+        guard isJSON else { return .null }
+        let value: Value
+        do { value = try JSONDecoder().decode(Value.self, from: Data(bytes.readableBytesView)) } catch {
             throw APIError.badRequest("the body isn't valid JSON")
         }
         if let problem = body.schema.problem(value) { throw APIError.badRequest(problem) }
+        return value
     }
 }
 

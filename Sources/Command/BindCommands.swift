@@ -1,6 +1,7 @@
-// SPDX-License-Identifier: Apache-2.0
 import API
 import ArgumentParser
+// SPDX-License-Identifier: Apache-2.0
+import Fields
 import Foundation
 
 /// What a hypervisor's hooks call when a machine starts, stops or moves.
@@ -9,20 +10,20 @@ private enum Binding {
     /// machine's MAC meanwhile is nobody else.
     static func change(
         _ name: String, _ client: ClientOptions, _ query: [(String, String)],
-        _ body: (inout PortResource) throws -> Void
+        _ body: (inout Value) throws -> Void
     ) async throws -> ChangeAnswer {
         let kind = try Objects.kind("port")
         let path = "/v1/ports/\(percentEncoded(try Objects.name(name, of: kind)))"
-        var refused: (port: PortResource, error: APIRefusal)?
+        var refused: (port: Value, error: APIRefusal)?
         while true {
-            var port: PortResource = try await client.ask { try await $0.value("GET", path) }
-            if let peer = port.peer {
+            var port: Value = try await client.ask { try await $0.value("GET", path) }
+            if let peer = port["peer"]?.text {
                 throw ValidationError("\(name) is linked to \(peer): only ports of machines are bound to an interface")
             }
-            let revision = port.revision ?? 0
-            (port.created, port.revision, port.macSource) = (nil, nil, nil)
+            let revision = port["revision"]?.text ?? "0"
+            port.members.removeAll { ["created", "revision", "macSource"].contains($0.key) }
             var configured = port
-            configured.mac = nil
+            configured["mac"] = nil
             if let refused, refused.port != configured { throw refused.error }
             try body(&port)
             let sent = Array(try JSONEncoder().encode(port))
@@ -61,7 +62,7 @@ struct BindCommand: AsyncParsableCommand {
     func run() async throws {
         try await reporting {
             let answer = try await Binding.change(port, client, waiting.query) {
-                ($0.host, $0.interface) = (host, interface)
+                ($0["host"], $0["interface"]) = (.string(host), .string(interface))
             }
             print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
             try waiting.report(answer.wait)
@@ -84,8 +85,8 @@ struct UnbindCommand: AsyncParsableCommand {
         try await reporting {
             var isElsewhere = false
             let answer = try await Binding.change(port, client, waiting.query) { resource in
-                isElsewhere = from.map { $0 != resource.host } ?? false
-                if !isElsewhere { (resource.host, resource.interface) = (nil, nil) }
+                isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
+                if !isElsewhere { (resource["host"], resource["interface"]) = (nil, nil) }
             }
             print(
                 isElsewhere
@@ -120,12 +121,12 @@ struct MigrateCommand: AsyncParsableCommand {
             try await waitForState()
             let query = [("wait", "true"), ("waitSeconds", "\(waitSeconds)"), ("moves", "true")]
             let answer = try await Binding.change(port, client, query) { resource in
-                guard let from = resource.host, let name = resource.interface else {
+                guard let from = resource["host"]?.text, let name = resource["interface"]?.text else {
                     throw ValidationError(
                         "\(port) is bound to no host: selvage bind \(port) \(host) INTERFACE binds it")
                 }
                 old = from
-                (resource.host, resource.interface) = (host, interface ?? name)
+                (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))
             }
             print(
                 old == host

@@ -170,7 +170,7 @@ enum YAMLText {
 }
 
 /// Foundation uses one class for JSON's booleans and numbers.
-private enum CFBooleanLike {
+enum CFBooleanLike {
     static func isBoolean(_ number: NSNumber) -> Bool { String(cString: number.objCType) == "c" }
 }
 

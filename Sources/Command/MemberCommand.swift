@@ -1,6 +1,7 @@
-// SPDX-License-Identifier: Apache-2.0
 import API
 import ArgumentParser
+// SPDX-License-Identifier: Apache-2.0
+import Fields
 import Foundation
 import Topology
 import Wire
@@ -57,14 +58,14 @@ struct MemberCommand: AsyncParsableCommand {
 
     private func show() async throws {
         try await reporting {
-            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: .pool)))/members"
+            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
             let members: [MemberAnswer] = try await client.ask { try await $0.value("GET", path) }
             try output.show(members) {
                 LabPrinter.table(
                     ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"],
                     members.flatMap { one in
                         let known = [
-                            Self.name(one.member), "\(one.member.weight ?? 1)", one.member.state ?? "up",
+                            Self.name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up",
                         ]
                         if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
                         return one.views.map {
@@ -80,7 +81,8 @@ struct MemberCommand: AsyncParsableCommand {
     /// How many members new clients may come to.
     static func summary(_ members: [MemberAnswer]) -> String {
         let serving = members.count { one in
-            (one.member.state ?? "up") == "up" && one.member.weight != 0 && one.views.contains { $0.health != "down" }
+            (one.member["state"]?.text ?? "up") == "up" && one.member["weight"] != .integer(0)
+                && one.views.contains { $0.health != "down" }
         }
         return "New connections go to \(serving) of \(members.count) members."
     }
@@ -88,14 +90,16 @@ struct MemberCommand: AsyncParsableCommand {
     private func change(_ member: String) async throws {
         try await reporting {
             let (address, port) = try parse(member)
-            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: .pool)))"
-            var resource: PoolResource = try await client.ask { try await $0.value("GET", path) }
-            var members = resource.members ?? []
-            let place = members.firstIndex { IPAddress($0.address) == address && $0.port == port }
+            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
+            var resource: Value = try await client.ask { try await $0.value("GET", path) }
+            var members = resource["members"]?.items ?? []
+            let place = members.firstIndex {
+                $0["address"]?.text == "\(address)" && $0["port"] == port.map(Value.integer)
+            }
             if add {
                 if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
-                var new = PoolMemberResource(PoolMember(address, port: port.map { UInt16($0) }))
-                (new.weight, new.state) = (weight ?? 1, state ?? "up")
+                var new = PoolMember(address, port: port.map { UInt16($0) }).value(.api)
+                (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
                 members.append(new)
             } else {
                 guard let place else {
@@ -107,12 +111,12 @@ struct MemberCommand: AsyncParsableCommand {
                 if remove {
                     members.remove(at: place)
                 } else {
-                    if let state { members[place].state = state }
-                    if let weight { members[place].weight = weight }
+                    if let state { members[place]["state"] = .string(state) }
+                    if let weight { members[place]["weight"] = .integer(weight) }
                 }
             }
-            let revision = resource.revision ?? 0
-            (resource.members, resource.created, resource.revision) = (members, nil, nil)
+            let revision = resource["revision"]?.text ?? "0"
+            resource["members"] = .array(members)
             let sent = Array(try JSONEncoder().encode(resource))
             let response = try await client.ask {
                 try await $0.call(
@@ -125,9 +129,10 @@ struct MemberCommand: AsyncParsableCommand {
         }
     }
 
-    private static func name(_ member: PoolMemberResource) -> String {
-        guard let port = member.port else { return member.address }
-        return member.address.contains(":") ? "[\(member.address)]:\(port)" : "\(member.address):\(port)"
+    private static func name(_ member: Value) -> String {
+        let address = member["address"]?.text ?? ""
+        guard let port = member["port"]?.text else { return address }
+        return address.contains(":") ? "[\(address)]:\(port)" : "\(address):\(port)"
     }
 
     private func parse(_ member: String) throws -> (IPAddress, Int?) {

@@ -77,8 +77,7 @@ struct GetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "List objects of a kind, or show one.",
         discussion: """
-            Kinds: bridges, routers, ports, hosts, zones, chains, port-groups, address-groups, security-groups, pools, mirrors, tenants (or
-            in the singular), and nodes.
+            Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")) (or in the singular), and nodes.
 
               selvage get ports --tenant acme
               selvage get port acme/web/vm1 -o yaml
@@ -134,16 +133,12 @@ struct DescribeCommand: AsyncParsableCommand {
             let query = stale ? [("stale", "true")] : []
             let object = try await Objects.one(client, kind, name, query)
             print(YAMLText.write(object), terminator: "")
-            switch kind {
-            case .bridge, .router:
-                let ports = try await Objects.list(client, .port, query + [("device", name)])
-                print("ports: \(ports.isEmpty ? "none" : "")")
-                if !ports.isEmpty { Objects.table(.port, ports) }
-            case .host:
-                let ports = try await Objects.list(client, .port, query + [("host", name)])
-                print("ports on it: \(ports.isEmpty ? "none" : "")")
-                if !ports.isEmpty { Objects.table(.port, ports) }
-            default: break
+            // Ports can be listed by the device or the host that they are on.
+            let filter = kind.layout == .devices ? "device" : kind.name
+            for part in ObjectKind.all where part.naming == .ofDevice && ["device", "host"].contains(filter) {
+                let parts = try await Objects.list(client, part, query + [(filter, name)])
+                print("\(part.plural)\(filter == "host" ? " on it" : ""): \(parts.isEmpty ? "none" : "")")
+                if !parts.isEmpty { Objects.table(part, parts) }
             }
         }
     }
@@ -167,7 +162,7 @@ struct DeleteCommand: AsyncParsableCommand {
                 try await $0.value(
                     "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
             }
-            print("\(kind.rawValue) \(name) is gone, revision \(answer.revision)")
+            print("\(kind.name) \(name) is gone, revision \(answer.revision)")
             try waiting.report(answer.wait)
         }
     }
@@ -210,7 +205,7 @@ struct WatchCommand: AsyncParsableCommand {
         try await reporting {
             var query: [(String, String)] = []
             if let revision { query.append(("revision", "\(revision)")) }
-            if let kind { query.append(("kind", try Objects.kind(kind).rawValue)) }
+            if let kind { query.append(("kind", try Objects.kind(kind).name)) }
             if let tenant { query.append(("tenant", tenant)) }
             var text = ""
             for try await part in try client.clients()[0].stream("GET", "/v1/watch", query: query) {
@@ -259,29 +254,29 @@ struct WatchCommand: AsyncParsableCommand {
 
 /// Objects as JSON, for printing.
 enum Objects {
-    static func kind(_ word: String) throws -> ObjectKey.Kind {
-        guard let kind = ObjectKey.Kind(word: word) else {
+    static func kind(_ word: String) throws -> ObjectKind {
+        guard let kind = ObjectKind.all.first(where: { $0.name == word || $0.plural == word }) else {
             throw Complaint(
-                "\(word): no such kind; there are \(ObjectKey.Kind.allCases.map(\.plural).joined(separator: ", ")) and nodes",
+                "\(word): no such kind; there are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and nodes",
                 ExitStatus.usage)
         }
         return kind
     }
 
     /// A name as it must be of such objects.
-    static func name(_ text: String, of kind: ObjectKey.Kind) throws -> String {
+    static func name(_ text: String, of kind: ObjectKind) throws -> String {
         if ObjectKey(kind, text) != nil { return text }
         let form =
             switch kind.naming {
-            case .ofTenant: "tenant/\(kind.rawValue)"
+            case .ofTenant: "tenant/\(kind.name)"
             case .ofDevice: "tenant/device/port"
             case .plain: "its name alone"
             }
-        throw Complaint("\(text): not the name of a \(kind.rawValue): write \(form)", ExitStatus.usage)
+        throw Complaint("\(text): not the name of a \(kind.name): write \(form)", ExitStatus.usage)
     }
 
     static func one(
-        _ client: ClientOptions, _ kind: ObjectKey.Kind, _ name: String, _ query: [(String, String)]
+        _ client: ClientOptions, _ kind: ObjectKind, _ name: String, _ query: [(String, String)]
     ) async throws -> [String: Any] {
         let body = try await client.ask {
             try await $0.call(
@@ -292,7 +287,7 @@ enum Objects {
     }
 
     static func list(
-        _ client: ClientOptions, _ kind: ObjectKey.Kind, _ query: [(String, String)]
+        _ client: ClientOptions, _ kind: ObjectKind, _ query: [(String, String)]
     ) async throws -> [[String: Any]] {
         var all: [[String: Any]] = []
         var after: String?

@@ -1,7 +1,7 @@
+import Fields
 // SPDX-License-Identifier: Apache-2.0
 import Topology
 import Wire
-import Yams
 
 /// Networks outside that bridges reach by ports of their own.
 extension LabPlan {
@@ -37,13 +37,13 @@ extension LabPlan {
 
 extension ManifestReader {
     /// `lans` of a lab.
-    mutating func readLANs(_ node: Node, _ plan: inout LabPlan) {
-        for entry in yaml.entries(node, "lab lans") where yaml.name(entry.key, entry.node, "lan") {
+    mutating func readLANs(_ node: Value, _ plan: inout LabPlan) {
+        for entry in yaml.members(node, "lab lans") where yaml.name(entry.key, entry.name, "lan") {
             var lan = LabPlan.LAN()
-            for field in yaml.entries(entry.value, entry.key, known: ["ports", "stations"]) {
+            for field in yaml.members(entry.value, entry.key, known: ["ports", "stations"]) {
                 if field.key == "ports" {
-                    for item in yaml.items(field.value) {
-                        guard let text = yaml.text(item, entry.key, "ports") else { continue }
+                    for item in field.value.items {
+                        guard let text = yaml.read(.string, item, entry.key, "ports") else { continue }
                         guard let path = PortPath(text), let port = topology.ports[path],
                             case .exterior = port.attachment
                         else {
@@ -54,7 +54,7 @@ extension ManifestReader {
                         lan.ports.append(path)
                     }
                 } else {
-                    for station in yaml.entries(field.value, entry.key) { readStation(station, &lan, plan) }
+                    for station in yaml.members(field.value, entry.key) { readStation(station, &lan, plan) }
                 }
             }
             let whole = lan
@@ -64,16 +64,16 @@ extension ManifestReader {
     }
 
     private mutating func readStation(
-        _ station: (key: String, node: Node, value: Node), _ lan: inout LabPlan.LAN, _ plan: LabPlan
+        _ station: Value.Member, _ lan: inout LabPlan.LAN, _ plan: LabPlan
     ) {
         let name = station.key
-        guard yaml.name(name, station.node, "station") else { return }
+        guard yaml.name(name, station.name, "station") else { return }
         if plan.hosts.contains(name) || plan.places.contains(name) {
-            return yaml.mistake(station.node, name, "is the name of something else", "choose another")
+            return yaml.mistake(station.name, name, "is the name of something else", "choose another")
         }
         var machine = LabPlan.Machine(
             host: "", interface: "", mac: Port.derivedMAC(for: LabPlan.station(name)), isDeclared: false)
-        for field in yaml.entries(station.value, name, known: ["address", "vlans"]) {
+        for field in yaml.members(station.value, name, known: ["address", "vlans"]) {
             if field.key == "address" {
                 machine.addresses = addresses(field.value, name)
             } else {

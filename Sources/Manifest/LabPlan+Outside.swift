@@ -1,7 +1,7 @@
+import Fields
 // SPDX-License-Identifier: Apache-2.0
 import Topology
 import Wire
-import Yams
 
 /// What a lab has for the world beyond uplinks.
 extension LabPlan {
@@ -68,16 +68,16 @@ extension LabPlan.Outside {
 
 extension ManifestReader {
     /// `outside` of a lab.
-    mutating func readOutside(_ node: Node, _ plan: inout LabPlan) {
+    mutating func readOutside(_ node: Value, _ plan: inout LabPlan) {
         var outside = LabPlan.Outside()
-        for field in yaml.entries(node, "lab outside", known: ["address", "routers"]) {
+        for field in yaml.members(node, "lab outside", known: ["address", "routers"]) {
             if field.key == "address" {
                 outside.addresses = addresses(field.value, "lab outside")
                 continue
             }
-            for entry in yaml.entries(field.value, "lab outside") where yaml.name(entry.key, entry.node, "router") {
+            for entry in yaml.members(field.value, "lab outside") where yaml.name(entry.key, entry.name, "router") {
                 if (plan.hosts + plan.fabric).contains(entry.key) || entry.key == "outside" {
-                    yaml.mistake(entry.node, entry.key, "is the name of a host or router", "choose another")
+                    yaml.mistake(entry.name, entry.key, "is the name of a host or router", "choose another")
                 } else if let router = readOutsideRouter(entry.key, entry.value) {
                     outside.routers[entry.key] = router
                 }
@@ -86,24 +86,24 @@ extension ManifestReader {
         plan.outside = outside
     }
 
-    private mutating func readOutsideRouter(_ name: String, _ node: Node) -> LabPlan.Router? {
+    private mutating func readOutsideRouter(_ name: String, _ node: Value) -> LabPlan.Router? {
         var (daemon, system): (LabPlan.Router.Daemon?, UInt32?) = (.bird, nil)
         var links: [PortPath: [InterfaceAddress]] = [:]
-        for field in yaml.entries(node, name, known: ["daemon", "as", "links"]) {
+        for field in yaml.members(node, name, known: ["daemon", "as", "links"]) {
             switch field.key {
             case "daemon":
-                daemon = yaml.text(field.value, name, "daemon").flatMap { LabPlan.Router.Daemon(rawValue: $0) }
+                daemon = yaml.read(.string, field.value, name, "daemon").flatMap { LabPlan.Router.Daemon(rawValue: $0) }
                 if daemon == nil { yaml.mistake(field.value, name, "has no such daemon", "use bird, frr or gobgp") }
             case "as":
-                system = yaml.text(field.value, name, "as").flatMap { UInt32($0) }.flatMap {
+                system = yaml.read(.string, field.value, name, "as").flatMap { UInt32($0) }.flatMap {
                     BGPSpeaker.isSystem($0) ? $0 : nil
                 }
             default:
-                for link in yaml.entries(field.value, name) {
+                for link in yaml.members(field.value, name) {
                     guard let path = PortPath(link.key), let port = topology.ports[path], port.kind == .router,
                         case .exterior = port.attachment
                     else {
-                        yaml.mistake(link.node, name, "\(link.key) is no uplink", "name a router's port that is bound")
+                        yaml.mistake(link.name, name, "\(link.key) is no uplink", "name a router's port that is bound")
                         continue
                     }
                     links[path] = addresses(link.value, name)

@@ -1,17 +1,17 @@
+import Fields
 // SPDX-License-Identifier: Apache-2.0
 import Topology
 import Wire
-import Yams
 
 /// The `lab` part: hosts and machines that `selvage lab` makes, and what it expects of them.
 extension ManifestReader {
     /// Underlay addresses of lab hosts, zone by zone: TEST-NET-1, 2 and 3 (RFC 5737).
     private static let underlays: [UInt32] = [0xc000_0200, 0xc633_6400, 0xcb00_7100]
 
-    mutating func readLab(_ node: Node) {
+    mutating func readLab(_ node: Value) {
         var plan = LabPlan()
         let fields = Dictionary(
-            yaml.entries(node, "lab", known: ["hosts", "fabric", "machines", "outside", "lans", "expect"]).map {
+            yaml.members(node, "lab", known: ["hosts", "fabric", "machines", "outside", "lans", "expect"]).map {
                 ($0.key, $0.value)
             },
             uniquingKeysWith: { a, _ in a })
@@ -40,8 +40,10 @@ extension ManifestReader {
             }
         }
         if plan.hosts.isEmpty { yaml.mistake(node, "lab", "has no hosts", "write hosts: [h1, h2], or how many") }
-        for item in yaml.items(fields["fabric"]) {
-            guard let name = yaml.text(item, "lab", "fabric"), yaml.name(name, item, "router") else { continue }
+        for item in fields["fabric"]?.items ?? [] {
+            guard let name = yaml.read(.string, item, "lab", "fabric"), yaml.name(name, item, "router") else {
+                continue
+            }
             if plan.hosts.contains(name) || plan.fabric.contains(name) || name == "outside" {
                 yaml.mistake(item, name, "is there already", "choose another name for the router")
             } else if plan.fabric.count == LabPlan.mostRouters {
@@ -52,36 +54,36 @@ extension ManifestReader {
                 plan.fabric.append(name)
             }
         }
-        for entry in yaml.entries(fields["machines"], "lab") { readMachine(entry.key, entry.node, entry.value, &plan) }
+        for entry in yaml.members(fields["machines"], "lab") { readMachine(entry.key, entry.name, entry.value, &plan) }
         if let node = fields["outside"] { readOutside(node, &plan) }
         if let node = fields["lans"] { readLANs(node, &plan) }
         for (path, machine) in plan.machines {
             plan.machines[path]?.gateways = gateways(of: machine, on: path.device)
         }
-        for item in yaml.items(fields["expect"]) {
+        for item in fields["expect"]?.items ?? [] {
             if let expectation = readExpectation(item, plan) { plan.expectations.append(expectation) }
         }
         lab = plan
     }
 
     /// Names of the lab's hosts. A number in place of a list means that many, named `h1`, `h2` and so on.
-    private mutating func hostNames(_ node: Node?) -> [(name: String, node: Node)] {
-        if let node, case .scalar(let scalar) = node, scalar.style == .plain, Int(scalar.string) != nil {
-            let count = yaml.number(node, "lab", "hosts", 1...LabPlan.mostHosts) ?? 1
+    private mutating func hostNames(_ node: Value?) -> [(name: String, node: Value)] {
+        if let node, case .integer = node.content {
+            let count = yaml.read(.number(1...LabPlan.mostHosts), node, "lab", "hosts") ?? 1
             return (0..<count).map { ("h\($0 + 1)", node) }
         }
-        return yaml.items(node).compactMap { item in
-            guard let name = yaml.text(item, "lab", "hosts"), yaml.name(name, item, "host") else { return nil }
+        return (node?.items ?? []).compactMap { item in
+            guard let name = yaml.read(.string, item, "lab", "hosts"), yaml.name(name, item, "host") else { return nil }
             return (name, item)
         }
     }
 
-    private mutating func readMachine(_ name: String, _ key: Node, _ node: Node, _ plan: inout LabPlan) {
+    private mutating func readMachine(_ name: String, _ key: Value, _ node: Value, _ plan: inout LabPlan) {
         guard let path = PortPath(name), var port = topology.ports[path] else {
             let known = topology.ports.values.filter { $0.attachment == .none }.map(\.path.description).sorted()
             return yaml.mistake(
                 key, name, "no such port",
-                known.isEmpty ? "a machine is named tenant/device/port" : yaml.suggestion(name, known))
+                known.isEmpty ? "a machine is named tenant/device/port" : suggestion(name, known))
         }
         guard port.attachment == .none else {
             return yaml.mistake(key, name, "the port is linked or bound already", "put the machine behind a free port")
@@ -91,11 +93,11 @@ extension ManifestReader {
         var vlans: [UInt16: [InterfaceAddress]] = [:]
         var isDeclared = true
         var wire: LabPlan.Machine.Wire?
-        for field in yaml.entries(node, name, known: ["host", "address", "vlans", "declared", "wire"]) {
+        for field in yaml.members(node, name, known: ["host", "address", "vlans", "declared", "wire"]) {
             switch field.key {
-            case "host": host = yaml.text(field.value, name, "host")
+            case "host": host = yaml.read(.string, field.value, name, "host")
             case "address": addresses = self.addresses(field.value, name)
-            case "declared": isDeclared = yaml.bool(field.value, name, "declared") ?? true
+            case "declared": isDeclared = yaml.read(.flag, field.value, name, "declared") ?? true
             case "wire": wire = readWire(field.value, of: path)
             default: vlans = readVLANAddresses(field.value, name)
             }
@@ -122,19 +124,23 @@ extension ManifestReader {
             wire: wire)
     }
 
-    mutating func readVLANAddresses(_ node: Node, _ name: String) -> [UInt16: [InterfaceAddress]] {
+    func addresses(_ value: Value, _ object: String) -> [InterfaceAddress] {
+        yaml.read(.list(.interfaceAddress), value, object, "address") ?? []
+    }
+
+    mutating func readVLANAddresses(_ node: Value, _ name: String) -> [UInt16: [InterfaceAddress]] {
         var vlans: [UInt16: [InterfaceAddress]] = [:]
-        for vlan in yaml.entries(node, name) {
-            guard let id = yaml.number(vlan.node, name, "vlans", 1...4094) else { continue }
+        for vlan in yaml.members(node, name) {
+            guard let id = yaml.read(.number(1...4094), vlan.name, name, "vlans") else { continue }
             vlans[UInt16(id)] = addresses(vlan.value, name)
         }
         return vlans
     }
 
     /// The other end of a machine that is a wire.
-    private mutating func readWire(_ node: Node, of path: PortPath) -> LabPlan.Machine.Wire? {
+    private mutating func readWire(_ node: Value, of path: PortPath) -> LabPlan.Machine.Wire? {
         let name = path.description
-        guard let text = yaml.text(node, name, "wire") else { return nil }
+        guard let text = yaml.read(.string, node, name, "wire") else { return nil }
         guard let other = PortPath(text) ?? PortPath("\(path.device.tenant)/\(text)"), other != path,
             let port = topology.ports[other], port.kind == .bridge
         else {
@@ -184,8 +190,8 @@ extension ManifestReader {
     }
 
     /// `A reaches B [icmp | tcp PORT | udp PORT] [ipv4 | ipv6] [at MACHINE [PORT]] [as ADDRESS]`, or `A cannot reach B ...`.
-    private mutating func readExpectation(_ node: Node, _ plan: LabPlan) -> Expectation? {
-        guard let text = yaml.text(node, "lab", "expect") else { return nil }
+    private mutating func readExpectation(_ node: Value, _ plan: LabPlan) -> Expectation? {
+        guard let text = yaml.read(.string, node, "lab", "expect") else { return nil }
         var words = text.split(separator: " ").map(String.init)
         let usage =
             "write \"a/b/vm1 reaches a/b/vm2\", \"... cannot reach ...\", with tcp 80, udp 53, ipv4 or ipv6 after it, at a/b/vm3 8080 and as 203.0.113.5"
@@ -198,7 +204,7 @@ extension ManifestReader {
         guard let from = place(fromText, plan) else {
             return wrong(
                 "there is no machine \(fromText)",
-                yaml.suggestion(fromText, plan.machines.keys.sorted().map(\.description)))
+                suggestion(fromText, plan.machines.keys.sorted().map(\.description)))
         }
         let reaches: Bool
         if words[0] == "reaches" {
@@ -220,7 +226,7 @@ extension ManifestReader {
             target = .address(address.address)
         } else {
             return wrong(
-                "there is no machine \(toText)", yaml.suggestion(toText, plan.machines.keys.sorted().map(\.description))
+                "there is no machine \(toText)", suggestion(toText, plan.machines.keys.sorted().map(\.description))
             )
         }
         var expectation = Expectation(from: from, to: target, probe: .icmp, family: nil, reaches: reaches)

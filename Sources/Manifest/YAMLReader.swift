@@ -1,21 +1,62 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Topology
-import Wire
 import Yams
 
-/// Walks YAML and collects mistakes with their places, so that a reader sees all of them at once.
-struct YAMLReader {
-    private(set) var mistakes: [ManifestError.Item] = []
-    /// Where each object was said, for mistakes that only the whole shows.
-    private var places: [String: Mark] = [:]
-    /// Values that are looked at at most.
-    var nodeLimit = ManifestLimits.nodes
-    private var visited = 0
+/// Parses YAML into a ``Value`` with positions.
+enum YAMLReader {
+    /// - Parameter isBounded: whether ``ManifestLimits`` hold.
+    static func parse(_ text: String, file: String, isBounded: Bool = true) throws(ManifestError) -> Value {
+        func failure(_ reason: String, _ remedy: String, line: Int = 0) -> ManifestError {
+            ManifestError(file: file, items: [.init(line: line, column: 0, object: "", reason: reason, remedy: remedy)])
+        }
+        if isBounded, text.utf8.count > ManifestLimits.bytes {
+            throw failure(
+                "the file has more than \(ManifestLimits.bytes) bytes", "split the manifest into smaller ones")
+        }
+        // Nested aliases expand without bound, already inside the parser.
+        if let line = lineOfAlias(text) {
+            throw failure("aliases of anchors are not taken", "write out what & and * stand for", line: line)
+        }
+        let root: Node?
+        do { root = try Yams.compose(yaml: text) } catch let error as YamlError {
+            throw ManifestError(file: file, items: [describe(error, text)])
+        } catch { throw failure("not YAML: \(error)", "correct the file") }
+        guard let root else {
+            throw failure("the file is empty", "draw at least one tenant; cluster-examples/ has files to begin with")
+        }
+        var left = isBounded ? ManifestLimits.nodes : .max
+        let value = convert(root, &left)
+        guard left > 0 else {
+            throw failure("more than \(ManifestLimits.nodes) values", "split the manifest into smaller ones")
+        }
+        return value
+    }
 
-    mutating func mistake(_ node: Node?, _ object: String, _ reason: String, _ remedy: String) {
-        let mark = node?.mark
-        mistakes.append(
-            .init(line: mark?.line ?? 0, column: mark?.column ?? 0, object: object, reason: reason, remedy: remedy))
+    /// Only null and whole numbers get a type here: fields decide about all else, so `no` can be a name.
+    private static func convert(_ node: Node, _ left: inout Int) -> Value {
+        func position(_ node: Node) -> Value.Position {
+            .init(line: node.mark?.line ?? 0, column: node.mark?.column ?? 0)
+        }
+        left -= 1
+        var value = Value(.null, at: position(node))
+        switch node {
+        case .scalar(let scalar):
+            let (text, isPlain) = (scalar.string, scalar.style == .plain)
+            if isPlain, text.isEmpty || text == "~" || text == "null" { break }
+            if isPlain, let number = Int(text), String(number) == text {
+                value.content = .integer(number)
+            } else {
+                value.content = .string(text)
+            }
+        case .sequence(let items) where left > 0: value.content = .array(items.map { convert($0, &left) })
+        case .mapping(let members) where left > 0:
+            value.members = members.map {
+                .init($0.key.scalar?.string ?? "{...}", convert($0.value, &left), at: position($0.key))
+            }
+        default: break
+        }
+        return value
     }
 
     /// The line of the first alias of an anchor that is there, too. What merely looks like both, in quotes or comments, is taken
@@ -48,46 +89,7 @@ struct YAMLReader {
             || byte == UInt8(ascii: "-")
     }
 
-    mutating func mistake(_ problem: Problem) {
-        // "acme/gw route to 10.0.0.0/8" is said where the device is, if the route's own place is not known.
-        let device = problem.object.split(separator: " ").first.map(String.init) ?? problem.object
-        let mark = places[problem.object] ?? places[device]
-        mistakes.append(
-            .init(
-                line: mark?.line ?? 0, column: mark?.column ?? 0, object: problem.object, reason: problem.reason,
-                remedy: problem.remedy))
-    }
-
-    mutating func note(_ object: some CustomStringConvertible, at node: Node?) {
-        if let mark = node?.mark, places[object.description] == nil { places[object.description] = mark }
-    }
-
-    /// Parses a document; a syntax error becomes a mistake.
-    mutating func parse(_ text: String) -> Node? {
-        // Nested aliases stand for more than a file of any size may say, and the parser itself takes them apart.
-        if let line = YAMLReader.lineOfAlias(text) {
-            mistakes.append(
-                .init(
-                    line: line, column: 0, object: "", reason: "aliases of anchors are not taken",
-                    remedy: "write out what & and * stand for"))
-            return nil
-        }
-        do {
-            guard let node = try Yams.compose(yaml: text) else {
-                mistake(
-                    nil, "", "the file is empty", "draw at least one tenant; cluster-examples/ has files to begin with")
-                return nil
-            }
-            return node
-        } catch let error as YamlError {
-            mistakes.append(describe(error, text))
-        } catch {
-            mistake(nil, "", "not YAML: \(error)", "correct the file")
-        }
-        return nil
-    }
-
-    private func describe(_ error: YamlError, _ text: String) -> ManifestError.Item {
+    private static func describe(_ error: YamlError, _ text: String) -> ManifestError.Item {
         func item(_ mark: Mark?, _ reason: String, _ remedy: String) -> ManifestError.Item {
             .init(line: mark?.line ?? 0, column: mark?.column ?? 0, object: "", reason: reason, remedy: remedy)
         }
@@ -109,7 +111,7 @@ struct YAMLReader {
         }
     }
 
-    private func secondLine(of name: String, in text: String, from first: Int) -> (Int, Int)? {
+    private static func secondLine(of name: String, in text: String, from first: Int) -> (Int, Int)? {
         var indent: Int?
         for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
         where index + 1 >= first {
@@ -121,171 +123,21 @@ struct YAMLReader {
         }
         return nil
     }
+}
 
-    /// The entries of a mapping; anything else is a mistake. Keys that are not in `known` are mistakes too.
-    mutating func entries(_ node: Node?, _ object: String, known: [String]? = nil) -> [(
-        key: String, node: Node, value: Node
-    )] {
-        guard let node, !isNull(node) else { return [] }
-        guard case .mapping(let mapping) = node else {
-            mistake(node, object, "a list of \"name: value\" lines belongs here", "write it as a mapping")
-            return []
+extension Reading {
+    func mistake(_ problem: Problem) { mistake(nil, problem.object, problem.reason, problem.remedy) }
+
+    /// Throws the mistakes so far, if there are any.
+    func check(_ file: String) throws(ManifestError) {
+        if mistakes.isEmpty { return }
+        let items = mistakes.map {
+            ManifestError.Item(
+                line: Int($0.position.line), column: Int($0.position.column), object: $0.object, reason: $0.reason,
+                remedy: $0.remedy)
         }
-        var result: [(key: String, node: Node, value: Node)] = []
-        for (key, value) in mapping {
-            guard step(key) else { return result }
-            guard let name = key.scalar?.string else {
-                mistake(key, object, "a name must be plain text", "use letters, digits, -, _ and .")
-                continue
-            }
-            if let known, !known.contains(name) {
-                mistake(key, object, "\"\(name)\" is not known here", suggestion(name, known))
-                continue
-            }
-            result.append((name, key, value))
-        }
-        return result
-    }
-
-    /// The items of a list; a single value counts as a list of one.
-    mutating func items(_ node: Node?) -> [Node] {
-        guard let node, !isNull(node) else { return [] }
-        if case .sequence(let sequence) = node {
-            var result: [Node] = []
-            for item in sequence {
-                guard step(item) else { return result }
-                result.append(item)
-            }
-            return result
-        }
-        return [node]
-    }
-
-    private mutating func step(_ node: Node) -> Bool {
-        visited += 1
-        if visited == nodeLimit {
-            mistake(node, "", "more than \(nodeLimit) values", "split the manifest, and do not nest aliases")
-        }
-        return visited < nodeLimit
-    }
-
-    func isNull(_ node: Node) -> Bool {
-        guard case .scalar(let scalar) = node else { return false }
-        return scalar.style == .plain && (scalar.string.isEmpty || scalar.string == "~" || scalar.string == "null")
-    }
-
-    mutating func text(_ node: Node?, _ object: String, _ what: String) -> String? {
-        guard let node else { return nil }
-        guard let scalar = node.scalar, !isNull(node) else {
-            mistake(node, object, "\(what) must be one value", "write \(what): value")
-            return nil
-        }
-        return scalar.string
-    }
-
-    mutating func name(_ text: String, _ node: Node, _ what: String) -> Bool {
-        if isValidName(text) { return true }
-        mistake(
-            node, text, "cannot name a \(what)",
-            "use up to 63 letters, digits, -, _ and ., beginning with a letter or digit")
-        return false
-    }
-
-    mutating func bool(_ node: Node?, _ object: String, _ what: String) -> Bool? {
-        guard let text = text(node, object, what) else { return nil }
-        switch text {
-        case "true", "yes", "on", "up": return true
-        case "false", "no", "off", "down": return false
-        default:
-            mistake(node, object, "\(what) is \"\(text)\"", "write true or false")
-            return nil
-        }
-    }
-
-    mutating func number(_ node: Node?, _ object: String, _ what: String, _ range: ClosedRange<Int>) -> Int? {
-        guard let text = text(node, object, what) else { return nil }
-        guard let value = Int(text), range.contains(value) else {
-            mistake(
-                node, object, "\(what) is \"\(text)\"", "use a number from \(range.lowerBound) to \(range.upperBound)")
-            return nil
-        }
-        return value
-    }
-
-    mutating func address(_ node: Node?, _ object: String, _ what: String) -> IPAddress? {
-        guard let text = text(node, object, what) else { return nil }
-        if let address = IPAddress(text) { return address }
-        let remedy = text.contains("/") ? "leave the /length away" : "write an address such as 10.0.0.1 or fd00::1"
-        mistake(node, object, "\(what) \"\(text)\" is not an address", remedy)
-        return nil
-    }
-
-    mutating func interfaceAddress(_ node: Node?, _ object: String, _ what: String) -> InterfaceAddress? {
-        guard let text = text(node, object, what) else { return nil }
-        do {
-            return try InterfaceAddress(parsing: text)
-        } catch {
-            mistake(node, object, "\(what) \"\(text)\" \(explain(error))", remedy(error, example: "10.0.0.1/24"))
-            return nil
-        }
-    }
-
-    mutating func prefix(_ node: Node?, _ object: String, _ what: String) -> Prefix? {
-        guard let text = text(node, object, what) else { return nil }
-        do {
-            return try Prefix(parsing: text)
-        } catch {
-            mistake(node, object, "\(what) \"\(text)\" \(explain(error))", remedy(error, example: "10.0.0.0/24"))
-            return nil
-        }
-    }
-
-    private func explain(_ error: PrefixError) -> String {
-        switch error {
-        case .malformed: "is not an address with a prefix length"
-        case .length(let max): "has a prefix length over \(max)"
-        case .hostBits(let network): "has bits set past its length: the network is \(network)"
-        }
-    }
-
-    private func remedy(_ error: PrefixError, example: String) -> String {
-        switch error {
-        case .malformed: "write it like \(example)"
-        case .length(let max): "use a length from 0 to \(max)"
-        case .hostBits(let network): "write \(network)"
-        }
-    }
-
-    mutating func mac(_ node: Node?, _ object: String) -> MACAddress? {
-        guard let text = text(node, object, "mac") else { return nil }
-        if let mac = MACAddress(text) { return mac }
-        mistake(node, object, "mac \"\(text)\" is not a MAC", "write it like 02:00:00:00:00:01")
-        return nil
-    }
-
-    /// The nearest known word, or all of them.
-    func suggestion(_ name: String, _ known: [String]) -> String {
-        // A device may be named without its tenant.
-        func score(_ candidate: String) -> Int {
-            min(distance(name, candidate), distance(name, candidate.split(separator: "/").last.map(String.init) ?? ""))
-        }
-        if let near = known.min(by: { score($0) < score($1) }), score(near) <= 2 { return "did you mean \(near)?" }
-        return "known here: " + known.joined(separator: ", ")
-    }
-
-    private func distance(_ a: String, _ b: String) -> Int {
-        let a = Array(a.utf8.prefix(64))
-        let b = Array(b.utf8)
-        var row = Array(0...b.count)
-        for i in 0..<a.count {
-            var previous = row[0]
-            row[0] = i + 1
-            for j in 0..<b.count {
-                let cost = min(row[j + 1] + 1, row[j] + 1, previous + (a[i] == b[j] ? 0 : 1))
-                previous = row[j + 1]
-                row[j + 1] = cost
-            }
-        }
-        return row[b.count]
+        throw ManifestError(
+            file: file,
+            items: Array(items.sorted { ($0.line, $0.column) < ($1.line, $1.column) }.prefix(ManifestLimits.mistakes)))
     }
 }

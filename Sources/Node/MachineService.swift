@@ -130,7 +130,7 @@ final class MachineService: NodeService {
             Transaction.Precondition.revision(.port(port.path), state.version(of: .port(port.path))?.modified ?? 0)
         }
         let paths = changes.map(\.path)
-        switch try? await context.replica.submit(changes.map { .put(.port($0)) }, preconditions: conditions) {
+        switch try? await context.replica.submit(changes.map { .put(TopologyObject($0)) }, preconditions: conditions) {
         case .done: forget(paths)
         case .failed(.conflict, _): look()
         case .failed where changes.count > 1:

@@ -187,7 +187,7 @@ final class MonitorService: NodeService {
     private func submit(_ changes: [(key: PortPath, value: Port?)]) async -> (text: String, isFinal: Bool)? {
         if changes.isEmpty { return nil }
         let operations = changes.sorted { $0.key < $1.key }.map { path, port -> Transaction.Operation in
-            port.map { .put(.port($0)) } ?? .delete(.port(path), cascade: false)
+            port.map { .put(TopologyObject($0)) } ?? .delete(.port(path), cascade: false)
         }
         do {
             switch try await context.replica.submit(operations) {

@@ -106,8 +106,8 @@ final class NodeContext: Sendable {
     ) throws -> [Transaction.Operation] {
         var operations: [Transaction.Operation] = [
             .setCluster(ClusterRecord(id: identity.cluster, name: identity.clusterName)),
-            .put(.zone(TunnelZone(name: "default", encapsulation: .ofNewClusters))),
-            .put(.host(Topology().host(identity.name, at: identity.tunnelAddress))),
+            .put(TopologyObject(TunnelZone(name: "default", encapsulation: .ofNewClusters))),
+            .put(TopologyObject(Topology().host(identity.name, at: identity.tunnelAddress))),
         ]
         var node = NodeRecord(
             id: identity.id, name: identity.name, role: .voter, peerAddress: identity.peerAddress,

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 
 /// The name of a bridge or router: `tenant/device`.
 public struct DevicePath: Hashable, Sendable, Comparable, CustomStringConvertible {
@@ -52,20 +53,6 @@ public struct PortPath: Hashable, Sendable, Comparable, CustomStringConvertible 
     public static func < (a: PortPath, b: PortPath) -> Bool { (a.device, a.name) < (b.device, b.name) }
 }
 
-/// Whether a text can name a tenant, device, port or host: 1 to 63 letters, digits, `-`, `_` or `.`, beginning with a
-/// letter or digit. Such names pass through paths, labels and file names without quoting.
-package func isValidName(_ text: some StringProtocol) -> Bool {
-    let bytes = text.utf8
-    guard (1...63).contains(bytes.count), let first = bytes.first, isAlphanumeric(first) else { return false }
-    return bytes.allSatisfy {
-        isAlphanumeric($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".")
-    }
-}
-
-private func isAlphanumeric(_ byte: UInt8) -> Bool {
-    (48...57).contains(byte) || (65...90).contains(byte) || (97...122).contains(byte)
-}
-
 /// A 64-bit hash of a name that is the same on every node and in every run (FNV-1a with a finishing mix).
 package func stableHash(_ text: String) -> UInt64 {
     // A variable: its bytes are read in place, a constant's one by one.
@@ -77,4 +64,10 @@ package func stableHash(_ text: String) -> UInt64 {
     hash = hash &* 0xff51_afd7_ed55_8ccd
     hash ^= hash >> 33
     return hash
+}
+
+/// Whether a text is `device/port`.
+func isLocalPort(_ text: String) -> Bool {
+    let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+    return parts.count == 2 && parts.allSatisfy { isValidName($0) }
 }

@@ -24,16 +24,21 @@ package struct RunningState: Sendable, Equatable {
 }
 
 extension RunningState {
+    /// Takes what a manifest names from an object that was just read, and returns the object without these records.
+    package mutating func take(from object: TopologyObject) -> TopologyObject {
+        if let port = object.as(Port.self) { bindings[port.path] = port.appliedBinding }
+        if let pool = object.as(Pool.self), !pool.appliedStates.isEmpty { memberStates[pool.path] = pool.appliedStates }
+        return object.withoutRecords
+    }
+
     /// Merges the running state of an object into the one that a manifest draws.
     ///
     /// - Parameters:
     ///   - current: the object in force.
     ///   - isRecorded: whether the cluster's format can record what was applied, see ``TopologyObject/recordFormat``.
     func merge(_ current: TopologyObject?, into object: inout TopologyObject, isRecorded: Bool) {
-        switch (object, current) {
-        case (.port(var port), let current):
-            var old: Port?
-            if case .port(let port)? = current { old = port }
+        if var port = object.as(Port.self) {
+            let old = current?.as(Port.self)
             let applied = bindings[port.path]
             if let old, applied == nil || applied == old.appliedBinding {
                 switch (port.attachment, old.attachment) {
@@ -42,10 +47,9 @@ extension RunningState {
                 }
             }
             port.appliedBinding = isRecorded ? applied : nil
-            object = .port(port)
-        case (.pool(var pool), let current):
-            var old: Pool?
-            if case .pool(let pool)? = current { old = pool }
+            object.content = port
+        } else if var pool = object.as(Pool.self) {
+            let old = current?.as(Pool.self)
             let states = Dictionary((old?.members ?? []).map { ($0.name, $0.state) }, uniquingKeysWith: { a, _ in a })
             let applied = memberStates[pool.path] ?? [:]
             for index in pool.members.indices {
@@ -55,8 +59,7 @@ extension RunningState {
                 pool.members[index].state = state
             }
             pool.appliedStates = isRecorded ? applied : [:]
-            object = .pool(pool)
-        default: break
+            object.content = pool
         }
     }
 }
@@ -70,35 +73,28 @@ extension TopologyObject {
     ///
     /// - Parameter isMoving: whether the machine moves to another interface together with its port.
     package mutating func keepRecords(of current: TopologyObject?, isMoving: Bool = false) {
-        switch (self, current) {
-        case (.port(var port), .port(let old)?):
+        if var port = self.as(Port.self), let old = current?.as(Port.self) {
             port.appliedBinding = old.appliedBinding
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)
-            self = .port(port)
-        case (.pool(var pool), .pool(let old)?):
+            content = port
+        } else if var pool = self.as(Pool.self), let old = current?.as(Pool.self) {
             pool.appliedStates = old.appliedStates
-            self = .pool(pool)
-        default: break
+            content = pool
         }
     }
 
-    /// Whether the object holds what ``recordFormat`` is needed for: version 0.2.0 reads formats up to 13.
-    package var hasRecords: Bool { format > 13 }
-
     /// The object without what only records how it came about: two objects that are equal in this forward alike.
     var withoutRecords: TopologyObject {
-        switch self {
-        case .port(var port):
+        if var port = self.as(Port.self) {
             port.appliedBinding = nil
             if port.learnedAt != nil { port.learnedAt = 0 }
-            return .port(port)
-        case .pool(var pool):
-            pool.appliedStates = [:]
-            return .pool(pool)
-        default: return self
+            return TopologyObject(port)
         }
+        guard var pool = self.as(Pool.self) else { return self }
+        pool.appliedStates = [:]
+        return TopologyObject(pool)
     }
 }
 
@@ -108,23 +104,5 @@ extension Port {
         guard let learnedAt = old.learnedAt, kind == old.kind, mac == Port.derivedMAC(for: path) else { return }
         if attachment != old.attachment, !isMoving { return }
         (mac, self.learnedAt) = (old.mac, attachment == old.attachment ? learnedAt : 0)
-    }
-}
-
-extension ByteWriter {
-    mutating func binding(_ binding: RunningState.Binding) {
-        switch binding {
-        case .unbound: flag(false)
-        case .bound(let host, let interface):
-            flag(true)
-            text(host)
-            text(interface)
-        }
-    }
-}
-
-extension ByteReader {
-    mutating func binding() throws(MalformedBytes) -> RunningState.Binding {
-        try flag() ? .bound(host: try text(), interface: try text()) : .unbound
     }
 }

@@ -25,6 +25,8 @@ public struct Topology: Sendable, Equatable {
     package var mirrors = NamedTable<Mirror>()
     /// What operators set for tenants, by name.
     package var settings: [String: TenantSettings] = [:]
+    /// Objects of kinds that have no property of their own.
+    var objects: [ObjectKind: NamedTable<TopologyObject>] = [:]
 
     /// Addresses of one port, at most.
     package static let addressesPerPort = 64
@@ -35,15 +37,9 @@ public struct Topology: Sendable, Equatable {
 
     /// Names of tenants that own something, in order.
     package var tenants: [String] {
-        var names = Set(bridges.keys.map(\.tenant) + routers.keys.map(\.tenant))
-        names.formUnion(chains.keys.lazy.map(\.tenant))
-        names.formUnion(portGroups.keys.lazy.map(\.tenant))
-        names.formUnion(addressGroups.keys.lazy.map(\.tenant))
-        names.formUnion(securityGroups.keys.lazy.map(\.tenant))
-        names.formUnion(pools.keys.lazy.map(\.tenant))
-        names.formUnion(mirrors.keys.lazy.map(\.tenant))
-        names.formUnion(settings.keys)
-        return names.sorted()
+        Set(ObjectKind.all.filter { $0.naming == .ofTenant }.flatMap { keys(of: $0) }.compactMap(\.tenant)).union(
+            settings.keys
+        ).sorted()
     }
 
     /// Ports of one device, in order of name.

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import HashTreeCollections
 import Wire
 
@@ -22,10 +23,8 @@ package struct Problem: Error, Sendable, Equatable {
 extension Topology {
     /// Everything that is wrong with the topology as a whole, in order of object; empty when it can be applied.
     package func problems() -> [Problem] {
-        problems(
-            ports: Set(ports.keys), routers: Set(routers.keys), bridges: Set(bridges.keys), chains: Set(chains.keys),
-            addressGroups: Set(addressGroups.keys), securityGroups: Set(securityGroups.keys), pools: Set(pools.keys),
-            mirrors: Set(mirrors.keys), newMirrors: Set(mirrors.keys), settings: Set(settings.keys), hosts: true)
+        let others = ObjectKind.all.filter { $0 != Port.kind }.flatMap { keys(of: $0) }
+        return problems(ports: Set(ports.keys), others: Set(others), newMirrors: Set(mirrors.keys), hosts: true)
     }
 
     /// What a change may have made wrong: the ports and devices that it touched, their neighbors, and hosts. Takes no walk
@@ -46,54 +45,40 @@ extension Topology {
                 touched.formUnion(ports.bound(to: host).values.joined().filter { ports[$0]?.vxlan != nil })
             }
         }
-        var routers = Set(change.routes.keys).union(change.routers)
-        var bridges = change.bridges
-        var chains = change.chains
-        // Who names what went says so.
-        for path in change.chains where self.chains[path] == nil {
-            addUsers(of: path.tenant, &touched, &routers, &bridges, &chains)
+        var others = Set(change.routes.keys.map { ObjectKey(Router.kind, $0) })
+        for (kind, paths) in change.paths {
+            let keys = paths.map { ObjectKey(kind, $0) }
+            others.formUnion(keys)
+            // Other objects of the tenant may name one that was deleted.
+            let tenants = Set(keys.filter { self[$0] == nil }.compactMap(\.tenant))
+            for user in tenants.isEmpty ? [] : kind.users {
+                let keys = self.keys(of: user).filter { tenants.contains($0.path.tenant) }
+                if user == Port.kind { touched.formUnion(keys.map(\.portPath)) } else { others.formUnion(keys) }
+            }
         }
-        for path in change.portGroups where portGroups[path] == nil {
-            addUsers(of: path.tenant, &touched, &routers, &bridges, &chains)
-        }
-        var securityGroups = change.securityGroups
-        for path in change.addressGroups where addressGroups[path] == nil {
-            chains.formUnion(self.chains.values(of: path.tenant).map(\.path))
-            routers.formUnion(self.routers.keys.lazy.filter { $0.tenant == path.tenant })
-            securityGroups.formUnion(self.securityGroups.values(of: path.tenant).map(\.path))
-        }
-        for path in change.securityGroups where self.securityGroups[path] == nil {
-            addUsers(of: path.tenant, &touched, &routers, &bridges, &chains)
-            securityGroups.formUnion(self.securityGroups.values(of: path.tenant).map(\.path))
-        }
-        for path in change.pools {
-            // Its members may be virtual addresses by now, and who names it when it went says so.
-            routers.formUnion(self.routers.values.lazy.filter { $0.balances(path) }.map(\.path))
-        }
-        // What mirrors send to, and what their conditions name.
-        var mirrors = change.mirrors
-        for mirror in self.mirrors.values {
-            if let port = mirror.target.port, change.ports.contains(port) { mirrors.insert(mirror.path) }
-            let gone = change.portGroups.union(change.addressGroups).union(change.securityGroups)
-            if gone.contains(where: { $0.tenant == mirror.path.tenant }) { mirrors.insert(mirror.path) }
+        // A pool's members may be virtual addresses by now, or the pool is gone.
+        for path in change.pools { others.formUnion(routers.values.lazy.filter { $0.balances(path) }.map(\.key)) }
+        // Mirrors depend on the ports that they send to, and on the groups in their conditions.
+        let gone = change.portGroups.union(change.addressGroups).union(change.securityGroups)
+        for mirror in mirrors.values
+        where mirror.target.port.map(change.ports.contains) == true
+            || gone.contains(where: { $0.tenant == mirror.path.tenant })
+        {
+            others.insert(mirror.key)
         }
         if !ports.served.isEmpty {
-            // What services' ports are, and what their conditions name.
-            let gone = change.portGroups.union(change.addressGroups).union(change.securityGroups)
+            // So do ports with services.
             for path in ports.served.keys {
                 let isNamed = ports[path]?.services.contains { $0.ports.contains(where: change.ports.contains) }
                 if isNamed == true || gone.contains(where: { $0.tenant == path.device.tenant }) { touched.insert(path) }
             }
         }
         // Both kinds of groups of ports share one set of names.
-        securityGroups.formUnion(change.portGroups)
+        others.formUnion(change.portGroups.map { ObjectKey(SecurityGroup.kind, $0) })
         for path in touched {
-            guard let port = ports[path] else {
-                // What it was linked to, or what routes named it.
-                routers.insert(path.device)
-                continue
-            }
-            routers.insert(path.device)
+            // Routes may name the port.
+            if routers[path.device] != nil { others.insert(ObjectKey(Router.kind, path.device)) }
+            guard let port = ports[path] else { continue }
             // A bridge's station is the router port behind the link.
             if case .peer(let other) = port.attachment { touched.insert(other) }
             if case .exterior(let host, let interface) = port.attachment {
@@ -101,31 +86,12 @@ extension Topology {
             }
         }
         return problems(
-            ports: touched, routers: routers, bridges: bridges, chains: chains, addressGroups: change.addressGroups,
-            securityGroups: securityGroups, pools: change.pools, mirrors: mirrors, newMirrors: change.mirrors,
-            settings: change.settings,
+            ports: touched, others: others, newMirrors: change.mirrors,
             hosts: !change.hosts.isEmpty || !change.zones.isEmpty)
     }
 
-    /// Everything of a tenant that may name a chain or a group.
-    private func addUsers(
-        of tenant: String, _ ports: inout Set<PortPath>, _ routers: inout Set<DevicePath>,
-        _ bridges: inout Set<DevicePath>, _ chains: inout Set<DevicePath>
-    ) {
-        chains.formUnion(self.chains.values(of: tenant).map(\.path))
-        bridges.formUnion(self.bridges.keys.lazy.filter { $0.tenant == tenant })
-        routers.formUnion(self.routers.keys.lazy.filter { $0.tenant == tenant })
-        for device in bridges.union(routers) where device.tenant == tenant {
-            ports.formUnion(self.ports.ports(of: device).map(\.path))
-        }
-    }
-
     private func problems(
-        ports touched: Set<PortPath>, routers touchedRouters: Set<DevicePath>, bridges touchedBridges: Set<DevicePath>,
-        chains touchedChains: Set<DevicePath>, addressGroups touchedGroups: Set<DevicePath>,
-        securityGroups touchedSecurity: Set<DevicePath>, pools touchedPools: Set<DevicePath>,
-        mirrors touchedMirrors: Set<DevicePath>, newMirrors: Set<DevicePath>,
-        settings touchedSettings: Set<String>, hosts withHosts: Bool
+        ports touched: Set<PortPath>, others: Set<ObjectKey>, newMirrors: Set<DevicePath>, hosts withHosts: Bool
     ) -> [Problem] {
         var found: [Problem] = []
         var linked: Set<DevicePath> = []
@@ -135,8 +101,7 @@ extension Topology {
             guard let port = ports[path] else { continue }
             check(port, &found)
             checkBinding(port, &found)
-            checkFilters(port.filters, of: path, tenant: path.device.tenant, &found)
-            checkGroups(of: port, &found)
+            checkReferences(of: port, &found)
             if !port.security.isEmpty || !port.allowed.isEmpty { checkSecurity(of: port, &found) }
             if ports.mayShareNames(port) {
                 for name in ports.stationNames(of: port) where ports.mayBeShared(name) {
@@ -146,27 +111,12 @@ extension Topology {
             if port.quality.guarantee != nil, case .exterior(let host, _) = port.attachment { promising.insert(host) }
             if link(of: port) != nil { linked.insert(path.device) }
         }
-        for path in touchedRouters {
-            guard let router = routers[path] else { continue }
-            check(router, &found)
-            checkFilters(router.filters, of: path, tenant: path.tenant, &found)
-            if !router.translation.isEmpty { checkTranslation(of: router, &found) }
+        for object in others.lazy.compactMap({ self[$0]?.content }) {
+            object.check(in: self, &found)
+            checkReferences(of: object, &found)
         }
-        for path in touchedBridges {
-            guard let bridge = bridges[path] else { continue }
-            checkFilters(bridge.filters, of: path, tenant: path.tenant, &found)
-            if !bridge.dhcp.isEmpty { checkDHCP(of: bridge, &found) }
-            if !bridge.advertised.isEmpty { checkAdvertised(of: bridge, &found) }
-            if let names = bridge.names { check(names, of: bridge, &found) }
-        }
-        for path in touchedChains { if let chain = chains[path] { check(chain, &found) } }
-        for tenant in Set(touchedChains.map(\.tenant)) { checkJumps(of: tenant, &found) }
-        for path in touchedGroups { if let group = addressGroups[path] { check(group, &found) } }
-        for name in touchedSettings { if let settings = settings[name] { check(settings, &found) } }
-        for path in touchedSecurity { if let group = securityGroups[path] { check(group, &found) } }
-        for path in touchedMirrors { if let mirror = mirrors[path] { check(mirror, &found) } }
+        for tenant in Set(others.filter { $0.kind == Chain.kind }.map(\.path.tenant)) { checkJumps(of: tenant, &found) }
         for path in newMirrors { if let mirror = mirrors[path] { checkSources(of: mirror, &found) } }
-        for path in touchedPools { if let pool = pools[path] { check(pool, &found) } }
         for (bridge, names) in shared { checkStations(of: bridge, names, &found) }
         checkBridgeLoops(from: linked.sorted(), &found)
         if withHosts { checkTunnels(&found) }
@@ -261,107 +211,6 @@ extension Topology {
                         remedy: "use an address between them"))
             }
         }
-    }
-
-    private func check(_ router: Router, _ found: inout [Problem]) {
-        if router.routes.count > Topology.routesPerRouter {
-            found.append(
-                Problem(
-                    router.path, "has \(router.routes.count) routes, \(Topology.routesPerRouter) at most",
-                    remedy: "summarize them"))
-            return
-        }
-        checkSpeaker(of: router, &found)
-        let own = ports(of: router.path)
-        var networks: [(Prefix, Port)] = []
-        for port in own {
-            for address in port.addresses.prefix(Topology.addressesPerPort) {
-                if !port.isMonitor,
-                    let kept = Port.monitorAddresses.first(where: { $0.network.overlaps(address.network) })
-                {
-                    found.append(
-                        Problem(
-                            port.path,
-                            "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
-                            remedy: "use another network"))
-                }
-                if let (other, holder) = networks.first(where: { $0.0.overlaps(address.network) }) {
-                    let reason =
-                        holder.path == port.path && other == address.network
-                        ? nil : "\(address) overlaps \(holder.path) \(other)"
-                    if let reason {
-                        found.append(
-                            Problem(
-                                port.path, reason,
-                                remedy:
-                                    "two networks of one router must not overlap: narrow one of them, or link them to different routers"
-                            ))
-                    }
-                }
-                networks.append((address.network, port))
-            }
-            if port.addresses.isEmpty {
-                found.append(
-                    Problem(
-                        port.path, "a router port has no address", remedy: "give it one, as in address: 10.0.0.1/24"))
-            }
-        }
-        for route in router.routes {
-            let name = "\(router.path) route to \(route.destination)"
-            if let source = route.source, source.family != route.destination.family {
-                found.append(
-                    Problem(name, "from \(source) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
-                )
-            }
-            switch route.nextHop {
-            case .blackhole, .reject: break
-            case .port(let path):
-                if path.isMonitor {
-                    found.append(checksOnly(name, path))
-                } else if !own.contains(where: { $0.path == path }) {
-                    found.append(Problem(name, "\(path) is not a port of this router", remedy: knownPorts(own)))
-                }
-            case .gateway(let gateway, let via):
-                if gateway.family != route.destination.family {
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
-                    )
-                } else if via?.isMonitor == true
-                    || Port.monitorAddresses.contains(where: { $0.network.contains(gateway) })
-                {
-                    found.append(checksOnly(name, via))
-                } else if let via {
-                    if !own.contains(where: { $0.path == via }) {
-                        found.append(Problem(name, "\(via) is not a port of this router", remedy: knownPorts(own)))
-                    }
-                } else if !networks.contains(where: { $0.0.contains(gateway) }) {
-                    let known = networks.map { $0.0.description }.joined(separator: ", ")
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is in none of the router's networks",
-                            remedy:
-                                "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port"))
-                } else if networks.contains(where: { $0.1.addresses.contains { $0.address == gateway } }) {
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is the router's own address", remedy: "name the next router's address"
-                        ))
-                }
-            }
-        }
-    }
-
-    /// Nothing is routed to those who check members: their port comes and goes.
-    private func checksOnly(_ route: String, _ port: PortPath?) -> Problem {
-        Problem(
-            route,
-            "goes to \(port.map { "port \($0.name)" } ?? "the network"), by which the cluster checks members of pools",
-            remedy: "name another port or neighbor")
-    }
-
-    private func knownPorts(_ ports: [Port]) -> String {
-        ports.isEmpty ? "the router has no ports" : "it has " + ports.map(\.path.name).joined(separator: ", ")
     }
 
     /// Tells of MACs and addresses that more than one station of a bridge has, of those that may be such: the first by name has

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Consensus
+// SPDX-License-Identifier: Apache-2.0
+import Fields
 import Foundation
 import Founding
 import NIOCore
@@ -29,9 +30,13 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = Founding.Token(text)
         _ = splitAddress(text)
     case 6:
-        guard let value = try? JSONDecoder().decode(JSON.self, from: Data(bytes)) else { return }
-        for kind in ObjectKey.Kind.allCases {
+        guard let value = try? JSONDecoder().decode(Value.self, from: Data(bytes)) else { return }
+        for kind in ObjectKind.all {
             _ = Schemas.object(kind).problem(value)
+            guard let key = ObjectKey(kind, kind.naming.parts.joined(separator: "/")) else { continue }
+            for dialect in Dialect.allCases {
+                _ = TopologyObject(key, from: value, Reading(dialect), in: Topology()).value(Style(dialect))
+            }
         }
     default: _ = try? EntryCodec.decodeMembers(bytes)
     }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Foundation
 import Manifest
 import Simulation
@@ -67,11 +68,11 @@ import Wire
     @Test func `what is said of peers is read as it was written, and what can't be is told with its place`() throws {
         let topology = try draw(Uplinks.everything)
         let port = try #require(PortPath("t/gw/up").flatMap { topology.ports[$0] })
-        for peer in port.uplink?.peers ?? [] { #expect(try BGPPeer(reading: peer.fields) == peer) }
+        for peer in port.uplink?.peers ?? [] { #expect(peer.readBack == peer) }
         var speaker = try #require(topology.routers[port.path.device]?.bgp)
-        #expect(try BGPSpeaker(reading: speaker.fields) == speaker)
+        #expect(speaker.readBack == speaker)
         (speaker.patience, speaker.leaderless) = (0, 5000)
-        #expect(try BGPSpeaker(reading: speaker.fields) == speaker)
+        #expect(speaker.readBack == speaker)
         var writer = ByteWriter()
         TopologyObject.port(port).encode(&writer)
         var other = port
@@ -298,4 +299,8 @@ import Wire
                 [BGPPeer(IPAddress(IPv4Address(bits: 1)), system: 1)])
         }
     }
+}
+
+extension Record {
+    fileprivate var readBack: Self? { Reading(.manifest).read(.record(), value(.manifest), "", "") }
 }

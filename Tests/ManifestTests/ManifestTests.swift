@@ -221,8 +221,8 @@ import Wire
     }
 
     @Test(arguments: [
-        ("{ vlan: 20, trunk: [10] }", "has a vlan and a trunk"), ("{ native: 20 }", "has native, but no trunk"),
-        ("{ trunk: [] }", "a trunk of no VLANs"),
+        ("{ vlan: 20, trunk: [10] }", "has both vlan and trunk"), ("{ native: 20 }", "has native, but no trunk"),
+        ("{ trunk: [] }", "trunk is empty"),
     ])
     func `settings of a port that contradict each other are told`(_ port: String, _ reason: String) {
         let text = "tenants: { t: { bridges: { b: { ports: { p: \(port) } } } } }"

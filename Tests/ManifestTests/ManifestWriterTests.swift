@@ -20,7 +20,7 @@ import Wire
                 Issue.record("seed \(seed) round \(round): \(error)\n\(text)")
                 return
             }
-            let others = Set(topology.hosts.keys.map(ObjectKey.host) + topology.zones.keys.map(ObjectKey.zone))
+            let others = Set(topology.keys(of: Host.kind) + topology.keys(of: TunnelZone.kind))
             let plan = Plan(from: topology, to: read, tenants: Set(topology.tenants), others: others)
             #expect(plan.isEmpty, "seed \(seed) round \(round): \(plan.items)\n\(text)")
             if !plan.isEmpty { return }

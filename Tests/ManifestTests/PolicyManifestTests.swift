@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Manifest
+// SPDX-License-Identifier: Apache-2.0
+import TestSupport
 import Testing
 import Topology
 import Wire
@@ -59,11 +60,14 @@ import Wire
                 - { notState: new, action: accept }
                 - { id: "a b", action: accept }
                 - { source: 10.0.0.0/8 }
+                - { vlan: 5000, action: drop }
+                - { source: 10.0.0.0/8, notSource: 10.1.0.0/16, action: drop }
             """)
         for part in [
-            "rule 1: protocol is \"tpc\"", "rule 2: source is \"10.0.0.1/8\"", "write 10.0.0.0/8",
+            "rule 1: protocol is \"tpc\"", "rule 2: source \"10.0.0.1/8\" has bits set", "write 10.0.0.0/8",
             "rule 3: destinationPort is \"70000\"", "sourcePrt", "did you mean sourcePort", "action is \"allow\"",
-            "notState", "rule 8: has no action",
+            "notState", "rule 8: action is missing", "rule 9: vlan is \"5000\"",
+            "rule 10: has both source and notSource",
         ] { #expect(text.contains(part), "no word of \(part) in \(text)") }
     }
 
@@ -81,7 +85,6 @@ import Wire
                 - { protocol: udp, tcpFlags: syn, action: drop }
                 - { inPortGroup: nobody, action: drop }
                 - { action: jump nowhere }
-                - { vlan: 5000, action: drop }
                 - { protocol: tcp, destinationPort: 22, fragment: nonheader, action: drop }
               b: [{ action: jump c }]
               c: [{ action: jump d }]
@@ -92,7 +95,7 @@ import Wire
             "rule 2: asks for ports without a protocol", "address group nobody does not exist",
             "rule 4: source and destination are of different families", "rule 5: asks for an ICMP type",
             "rule 6: asks for TCP flags", "port group nobody does not exist", "chain nowhere does not exist",
-            "VLAN 5000 does not exist", "rule 10: asks for ports, types or flags of fragments that have none",
+            "rule 9: asks for ports, types or flags of fragments that have none",
             "chain t/b: jumps back to itself: b -> c -> d -> b",
         ] { #expect(text.contains(part), "no word of \(part) in \(text)") }
     }
@@ -361,7 +364,7 @@ import Wire
     }
 
     @Test(arguments: [
-        ("through: fw/in, vlan: 4095", "1 to 4094"), ("vlan: 7", "both ports of the service"),
+        ("through: fw/in, vlan: 4095", "1 to 4094"), ("vlan: 7", "through is missing"),
         ("through: [fw/in, fw/out, fw/in]", "names 3 ports"), ("through: fw/gone", "t/fw/gone, which does not exist"),
         ("through: a/vm", "name the port of the service"), ("through: gw/a", "t/gw/a, a router's port"),
         ("through: fw/in, fail: maybe", "open or closed"), ("through: fw/in, fial: open", "did you mean fail?"),
@@ -408,7 +411,8 @@ import Wire
             ("{ egress: fast }", "egress is \"fast\""), ("{ egress: 1500 }", "whole thousands"),
             ("{ egress: 10k }", "use 64k to 400G"), ("{ egress: 500G }", "400G"), ("{ dscp: 64 }", "dscp"),
             ("{ guarantee: 1k }", "guarantee is"), ("{ guarantee: 2M, egress: 1M }", "guarantee is more than egress"),
-            ("{ egressBurst: 2M }", "without a rate"), ("{ egress: 1M, egressBurst: 1 }", "use 128k to 1G"),
+            ("{ egressBurst: 2M }", "has egressBurst, but no egress"),
+            ("{ egress: 1M, egressBurst: 1 }", "use 128k to 1G"),
             ("{ egres: 1M }", "did you mean egress?"), ("{ egress: 99999999999999999999G }", "egress is"),
         ] {
             var told = "none"

@@ -22,7 +22,8 @@ import Wire
         var random = SeededRandom(seed: seed)
         var changes = TopologyChanges()
         var topology = try draw(drawing)
-        let group = PortGroup(path: DevicePath(tenant: "t", name: "k0"), isStateful: true)
+        var group = PortGroup(path: DevicePath(tenant: "t", name: "k0"))
+        group.isStateful = true
         topology.portGroups[group.path] = group
         for port in Array(topology.ports.values) { topology.ports[port.path]?.groups = ["k0"] }
         let state = TableState()

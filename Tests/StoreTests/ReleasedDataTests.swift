@@ -58,7 +58,7 @@ enum Releases {
             from: exported, to: state.topology, tenants: Set(state.topology.tenants), others: Set(state.topology.keys))
         // The cluster adds ports for health checks by itself: manifests leave them out.
         let differences = plan.items.filter { item in
-            if case .port(let path) = item.key { !path.isMonitor } else { true }
+            item.key.ownName != Port.monitorName
         }
         #expect(differences.isEmpty, "\(differences.map { "\($0.key): \($0.changes)" })")
     }

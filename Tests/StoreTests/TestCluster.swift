@@ -1,4 +1,3 @@
-// SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Foundation
 import Glibc
@@ -6,6 +5,8 @@ import NIOCore
 import Store
 import Synchronization
 import TLS
+// SPDX-License-Identifier: Apache-2.0
+import TestSupport
 import Testing
 import Topology
 

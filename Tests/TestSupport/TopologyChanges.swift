@@ -116,7 +116,8 @@ package struct TopologyChanges {
             topology.securityGroups[group.path] = Int.random(in: 0...5, using: &random) == 0 ? nil : group
         case 23, 24:
             let group = DevicePath(tenant: "t", name: "k\(Int.random(in: 0...1, using: &random))")
-            topology.portGroups[group] = PortGroup(path: group, isStateful: Int.random(in: 0...3, using: &random) > 0)
+            topology.portGroups[group] = PortGroup(path: group)
+            topology.portGroups[group]?.isStateful = Int.random(in: 0...3, using: &random) > 0
             if Int.random(in: 0...7, using: &random) == 0 {
                 topology.portGroups[group] = nil
                 for port in topology.ports.values { topology.ports[port.path]?.groups.remove(group.name) }

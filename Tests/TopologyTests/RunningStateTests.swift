@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import TestSupport
 import Testing
 import Topology
 import Wire
@@ -113,8 +114,7 @@ import enum Topology.Attachment
             sent.attachment = attachment
             var object = TopologyObject.port(sent)
             object.keepRecords(of: .port(old), isMoving: isMoving)
-            guard case .port(let port) = object else { return nil }
-            return port
+            return object.as(Port.self)
         }
         #expect(put(old.attachment, isMoving: false) == old)
         #expect(put(bound("n2", "tap0"), isMoving: false)?.awaitsMAC == true)
@@ -133,7 +133,7 @@ import enum Topology.Attachment
             object.encode(&out)
             var reader = ByteReader(out.bytes)
             #expect(try TopologyObject(from: &reader) == object && reader.isAtEnd)
-            #expect(object.hasRecords)
+            #expect(object.commandFormat == TopologyObject.recordFormat)
         }
     }
 }

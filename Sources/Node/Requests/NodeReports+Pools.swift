@@ -1,6 +1,7 @@
-// SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+// SPDX-License-Identifier: Apache-2.0
+import Fields
 import FlowState
 import Simulation
 import Store
@@ -15,7 +16,7 @@ extension NodeReports {
         let routers = topology.routers.values.filter { $0.balances(path) }.sorted { $0.path < $1.path }
         return pool.members.map { member in
             MemberAnswer(
-                member: PoolMemberResource(member), views: routers.map { view(of: member, of: pool, from: $0) })
+                member: member.value(.api), views: routers.map { view(of: member, of: pool, from: $0) })
         }
     }
 

@@ -148,21 +148,13 @@ extension ClusterState {
     }
 
     /// The tunnel key of an object is taken.
-    private mutating func hold(_ object: TopologyObject?) {
-        switch object {
-        case .port(let port)?: takenTunnelKeys.insert(port.tunnelKey)
-        case .bridge(let bridge)?: takenTunnelKeys.insert(bridge.floodKey)
-        default: break
-        }
+    mutating func hold(_ object: TopologyObject?) {
+        if let key = object?.content.assignedKey { takenTunnelKeys.insert(key) }
     }
 
     /// The tunnel key of an object is free again.
     private mutating func release(_ object: TopologyObject?) {
-        switch object {
-        case .port(let port)?: takenTunnelKeys.remove(port.tunnelKey)
-        case .bridge(let bridge)?: takenTunnelKeys.remove(bridge.floodKey)
-        default: break
-        }
+        if let key = object?.content.assignedKey { takenTunnelKeys.remove(key) }
     }
 
     private mutating func attempt(_ transaction: Transaction, at index: LogIndex, _ change: inout Change) -> Outcome? {
@@ -301,24 +293,10 @@ extension ClusterState {
         let key = object.key
         let before = topology[key]
         var object = object
-        switch object {
-        case .bridge(var bridge):
-            if topology.routers[bridge.path] != nil { return taken(key, "router") }
-            bridge.floodKey = if case .bridge(let bridge)? = before { bridge.floodKey } else { 0 }
-            if bridge.floodKey == 0 {
-                guard let allocated = takeTunnelKey() else { return noTunnelKey(key) }
-                bridge.floodKey = allocated
-            }
-            object = .bridge(bridge)
-        case .port(var port):
-            port.tunnelKey = if case .port(let port)? = before { port.tunnelKey } else { 0 }
-            if port.tunnelKey == 0 {
-                guard let allocated = takeTunnelKey() else { return noTunnelKey(key) }
-                port.tunnelKey = allocated
-            }
-            object = .port(port)
-        case .router(let router): if topology.bridges[router.path] != nil { return taken(key, "bridge") }
-        case .host, .zone, .chain, .portGroup, .addressGroup, .securityGroup, .pool, .mirror, .tenant: break
+        if let rival = topology.rival(of: key) { return taken(key, rival.name) }
+        if object.content.assignedKey != nil {
+            guard let assigned = before?.content.assignedKey ?? takeTunnelKey() else { return noTunnelKey(key) }
+            object.content.assignedKey = assigned
         }
         set(key, object, before, &change)
         return nil
@@ -351,38 +329,17 @@ extension ClusterState {
     }
 
     private mutating func delete(_ key: ObjectKey, _ cascade: Bool, _ change: inout Change) -> Outcome? {
-        guard let object = topology[key] else {
+        guard topology[key] != nil else {
             return .failed(
-                .notFound, [Problem(key.name, "there is no such \(key.kind.rawValue)", remedy: "nothing to delete")])
+                .notFound, [Problem(key.name, "there is no such \(key.kind.name)", remedy: "nothing to delete")])
         }
-        switch object {
-        case .bridge(let bridge):
-            takenTunnelKeys.remove(bridge.floodKey)
-            if cascade { deletePorts(of: bridge.path, &change) }
-        case .router(let router):
-            releasePorts(of: router.path, &change)
-            if cascade { deletePorts(of: router.path, &change) }
-        case .port(let port):
-            deletePort(port, cascade, &change)
-            return nil
-        case .host, .zone, .chain, .portGroup, .addressGroup, .securityGroup, .pool, .mirror, .tenant: break
+        releasePorts(of: key, &change)
+        for key in [key] + (cascade ? topology.cascade(of: key) : []) {
+            let object = topology[key]
+            release(object)
+            set(key, nil, object, &change)
         }
-        set(key, nil, object, &change)
         return nil
-    }
-
-    private mutating func deletePorts(of device: DevicePath, _ change: inout Change) {
-        for port in topology.ports(of: device) { deletePort(port, true, &change) }
-    }
-
-    /// A link is one thing with two ends: neither can be without the other.
-    private mutating func deletePort(_ port: Port, _ cascade: Bool, _ change: inout Change) {
-        takenTunnelKeys.remove(port.tunnelKey)
-        set(.port(port.path), nil, .port(port), &change)
-        if cascade, case .peer(let other) = port.attachment, let peer = topology.ports[other] {
-            takenTunnelKeys.remove(peer.tunnelKey)
-            set(.port(other), nil, .port(peer), &change)
-        }
     }
 
     func unknownNode(_ id: NodeID) -> Outcome {

@@ -53,9 +53,9 @@ extension ClusterState {
     }
 
     /// Ends all port leases of a deleted router.
-    mutating func releasePorts(of router: DevicePath, _ change: inout Change) {
+    mutating func releasePorts(of owner: ObjectKey, _ change: inout Change) {
         if leases.isEmpty { return }
-        for pool in leases.keys.sorted() where PortBlock.read(pool: pool)?.router == router {
+        for pool in leases.keys.sorted() where PortBlock.owner(of: pool) == owner {
             touch(.lease(pool), &change)
             leases[pool] = nil
         }

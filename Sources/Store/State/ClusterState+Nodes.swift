@@ -193,7 +193,7 @@ extension ClusterState {
         if let host {
             var merged = topology.hosts[host.name] ?? Host(name: host.name)
             merged.tunnelAddresses.merge(host.tunnelAddresses) { _, new in new }
-            if merged != topology.hosts[host.name] { return put(.host(merged), &change) }
+            if merged != topology.hosts[host.name] { return put(TopologyObject(merged), &change) }
         }
         return nil
     }

@@ -28,7 +28,7 @@ extension ClusterState {
                 created: versions[key]?.version.created ?? position.index, modified: position.index)
             state.versions[key] = Stamp(
                 version: version,
-                hash: StateDigest(of: ClusterState.row(.host(host), version), named: .object(key)))
+                hash: StateDigest(of: ClusterState.row(TopologyObject(host), version), named: .object(key)))
         }
         state.nextTunnelKey = nextTunnelKey
         state.takenTunnelKeys = takenTunnelKeys

@@ -59,21 +59,8 @@ enum RowKey: Hashable, Sendable {
         switch self {
         case .meta, .counters, .cluster: break
         case .object(let key):
-            switch key {
-            case .bridge(let path), .router(let path), .chain(let path), .portGroup(let path), .addressGroup(let path),
-                .securityGroup(let path), .pool(let path), .mirror(let path):
-                hasher.add(UInt64(key.kind.code))
-                hasher.add(path.tenant)
-                hasher.add(path.name)
-            case .port(let path):
-                hasher.add(3)
-                hasher.add(path.device.tenant)
-                hasher.add(path.device.name)
-                hasher.add(path.name)
-            case .host(let name), .zone(let name), .tenant(let name):
-                hasher.add(UInt64(key.kind.code))
-                hasher.add(name)
-            }
+            hasher.add(UInt64(key.kind.code))
+            for part in key.parts { hasher.add(part) }
         case .node(let id), .removed(let id): hasher.add(id.value)
         case .session(let client): hasher.add(client)
         case .stateKey(let number): hasher.add(UInt64(number))
@@ -220,15 +207,13 @@ extension ClusterState {
         case 3:
             let version = Version(created: try reader.longCount(), modified: try reader.longCount())
             let object = try TopologyObject(from: &reader)
-            topology[object.key] = object
-            versions[object.key] = Stamp(
-                version: version, hash: StateDigest(of: bytes, named: .object(object.key)))
-            switch object {
-            case .port(let port): takenTunnelKeys.insert(port.tunnelKey)
-            case .bridge(let bridge): takenTunnelKeys.insert(bridge.floodKey)
-            default: break
-            }
-            key = .object(object.key)
+            let name = object.key
+            let hash = StateDigest(of: bytes, named: .object(name))
+            topology[name] = object
+            versions[name] = Stamp(version: version, hash: hash)
+            hold(object)
+            digest.add(hash)
+            return try reader.finish()
         case 4:
             let node = try reader.node()
             nodes[node.id] = node

@@ -89,9 +89,8 @@ package struct ClusterState: Sendable {
 
 /// An order-independent sum of row hashes. Rows can be added and subtracted one by one.
 package struct StateDigest: Sendable, Hashable, CustomStringConvertible {
-    /// Nodes compare digests of the same version only. Raise it when the same entry produces other rows than before. That
-    /// includes reworded reasons of refusals: outcomes are rows, and mixed versions would report corruption.
-    package static let version: UInt8 = 1
+    /// Nodes compare digests of the same version only. Raise it when the same entry produces other rows than before.
+    package static let version: UInt8 = 2
 
     private var a: UInt64 = 0
     private var b: UInt64 = 0
@@ -100,8 +99,20 @@ package struct StateDigest: Sendable, Hashable, CustomStringConvertible {
     init(of row: [UInt8], named key: RowKey) {
         var hasher = DigestHasher()
         key.feed(&hasher)
+        var row = row
+        if case .answer = key { row = StateDigest.withoutMessages(answer: row) }
         hasher.add(row.span.bytes)
         (a, b) = (hasher.a, hasher.b)
+    }
+
+    /// A refusal counts by its kind alone: versions word their messages differently, and that is no corruption.
+    private static func withoutMessages(answer row: [UInt8]) -> [UInt8] {
+        // Format and client, then serial, then 0 or the kind of failure.
+        var reader = ByteReader(row, from: 9)
+        guard (try? reader.longCount()) != nil, let failure = try? reader.number(UInt8.self), failure != 0 else {
+            return row
+        }
+        return row.dropLast(reader.left)
     }
 
     init() {}

@@ -8,7 +8,9 @@ package struct Transaction: Sendable, Equatable {
     /// The newest command format that this version supports. Each command is written in the oldest format that can hold it,
     /// so that a cluster of two versions keeps working. A leader logs no format newer than ``ClusterState/format``: a node
     /// that doesn't support it would have to stop.
-    package static let format: UInt8 = 3
+    ///
+    /// The declarations of kinds and fields raise it by their `since`.
+    package static let format = ObjectKind.all.reduce(TopologyObject.recordFormat) { max($0, $1.newestFormat) }
     /// The first format with flow state keys.
     package static let stateKeysFormat: UInt8 = 2
     /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
@@ -22,7 +24,10 @@ package struct Transaction: Sendable, Equatable {
     }
 
     /// The oldest format that can hold the command.
-    package var format: UInt8 { operations.map(\.format).max() ?? Transaction.firstFormat }
+    package var format: UInt8 {
+        let kinds = preconditions.map { if case .revision(let key, _) = $0 { key.kind.since } else { 0 as UInt8 } }
+        return (operations.map(\.format) + kinds).reduce(Transaction.firstFormat, max)
+    }
 
     static func format(of bytes: [UInt8]) -> UInt8 { bytes.first ?? .max }
 
@@ -174,8 +179,10 @@ extension Transaction.Operation {
     /// The oldest command format that can hold the operation.
     fileprivate var format: UInt8 {
         switch self {
-        case .setFormat: 3
-        case .put(let object): object.hasRecords ? TopologyObject.recordFormat : 1
+        case .setFormat(let format): max(3, format)
+        case .put(let object): object.commandFormat
+        case .delete(let key, _): max(1, key.kind.since)
+        case .join(_, _, _, let host?): TopologyObject(host).commandFormat
         case .putStateKey, .deleteStateKey: Transaction.stateKeysFormat
         default: 1
         }
@@ -212,7 +219,7 @@ extension Transaction.Operation {
             out.data(secretHash)
             out.node(node)
             out.flag(host != nil)
-            if let host { TopologyObject.host(host).encode(&out) }
+            if let host { TopologyObject(host).encode(&out) }
         case .putNode(let node):
             out.number(UInt8(5))
             out.node(node)
@@ -277,7 +284,7 @@ extension Transaction.Operation {
             let node = try reader.node()
             var host: Host?
             if try reader.flag() {
-                guard case .host(let record) = try TopologyObject(from: &reader) else {
+                guard let record = try TopologyObject(from: &reader).as(Host.self) else {
                     throw MalformedBytes("something else where a host belongs")
                 }
                 host = record

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// A router outside that one of ours speaks BGP with, and what is made of what it says.
@@ -151,115 +152,66 @@ package struct BGPCommunity: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension BGPPeer {
-    /// What may be said of it.
-    package static let fieldNames = [
-        "address", "as", "far", "password", "hold", "bfd", "gracefulRestart", "accept", "refuse", "tell", "defaultOnly",
-        "limit", "preference", "prepend", "metric", "communities",
+extension BGPPeer: Record {
+    package static let blank = BGPPeer(.blank, system: 0)
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("address", \.address, .address, "In a network of the port, unless `far`").required(),
+        Field("as", \.system, .system, "The peer's autonomous system").required(),
+        Field("far", \.isFar, .flag, "The peer is behind other routers"),
+        Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5").secret(
+            "hidden"),
+        Field("hold", \.hold, .number(holdTimes), "Hold time in seconds"),
+        Field("bfd", \.liveness, bfd, "10 to 60000 ms (from 50 with `frr`), 2 to 50 missed. Not for `far` peers"),
+        Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a daemon restarts"),
+        Field("accept", \.accepted, matches, "Routes that are taken").usually("all"),
+        Field("refuse", \.refused, matches, "Routes that are never taken"),
+        Field("tell", \.told, matches, "Announcements that the peer gets").usually("all"),
+        Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Short for `accept` of default routes").excludes("accept"),
+        Field("limit", \.limit, .optional(.number(limits)), "Routes after which the session ends"),
+        Field("preference", \.preference, .number(preferences), "`LOCAL_PREF` of its routes; the highest wins"),
+        Field("prepend", \.prepend, .number(prependCounts), "Repetitions of our AS in the path"),
+        Field("metric", \.metric, .optional(.number(0...UInt32.max)), "`MULTI_EXIT_DISC` for the peer"),
+        Field("communities", \.communities, .list(community), "Marks of announcements"),
     ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        let usual = BGPPeer(address, system: system)
-        var list = [(name: "address", values: ["\(address)"]), ("as", ["\(system)"])]
-        if isFar { list.append(("far", ["true"])) }
-        if let password { list.append(("password", [password])) }
-        if hold != usual.hold { list.append(("hold", ["\(hold)"])) }
-        if liveness != usual.liveness {
-            list.append(("bfd", liveness.map { ["\($0.interval)", "\($0.count)"] } ?? ["false"]))
-        }
-        if !restartsGracefully { list.append(("gracefulRestart", ["false"])) }
-        for (name, matches) in [("accept", accepted), ("refuse", refused), ("tell", told)] where !matches.isEmpty {
-            list.append((name, matches.map(\.description)))
-        }
-        if let limit { list.append(("limit", ["\(limit)"])) }
-        if preference != usual.preference { list.append(("preference", ["\(preference)"])) }
-        if prepend != 0 { list.append(("prepend", ["\(prepend)"])) }
-        if let metric { list.append(("metric", ["\(metric)"])) }
-        if !communities.isEmpty { list.append(("communities", communities.map(\.description))) }
-        return list
+    private static let matches = Form<[PrefixMatch]>.list(
+        .described("10.0.0.0/8, or 10.0.0.0/8 ge 16 le 24") { PrefixMatch($0) })
+    private static let community = Form<BGPCommunity>.described("65001:77, 4200000001:1:2, no-export or no-advertise") {
+        BGPCommunity($0)
     }
-
-    /// What it is, in words, without its password.
-    package var text: String {
-        // What tells one password from another tells nobody what it is.
-        let secret = password.map { "password no. \(stableHash($0) % 4096)" }
-        return fields.map {
-            $0.name == "password" ? secret ?? "" : "\($0.name) \($0.values.joined(separator: " and "))"
-        }
-        .joined(separator: ", ")
-    }
-
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])]) throws(RuleMistake) {
-        func field(_ name: String, _ remedy: String) throws(RuleMistake) -> FieldValues {
-            guard let field = fields.first(where: { $0.name == name }) else {
-                throw RuleMistake(field: name, reason: "is missing", remedy: remedy)
-            }
-            return FieldValues(name: name, values: field.values)
-        }
-        self.init(
-            try field("address", "write address: 100.64.0.1").one("an address", { IPAddress($0) }),
-            system: try field("as", "write as: 65100, the peer's system").system())
-        let matches = "networks, such as 10.0.0.0/8 or 10.0.0.0/8 ge 16 le 24"
-        for (name, values) in fields where name != "address" && name != "as" {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "far": isFar = try field.flag()
-            case "password": password = try field.one("a password") { $0.isEmpty ? nil : $0 }
-            case "hold": hold = try field.number(BGPPeer.holdTimes)
-            case "bfd": liveness = try Liveness.read(field)
-            case "gracefulRestart": restartsGracefully = try field.flag()
-            case "accept": accepted = try field.all(matches, PrefixMatch.init)
-            case "refuse": refused = try field.all(matches, PrefixMatch.init)
-            case "tell": told = try field.all(matches, PrefixMatch.init)
-            case "defaultOnly":
-                guard try field.flag() else { continue }
-                accepted = [
-                    PrefixMatch(Prefix(IPAddress(high: 0, low: 0, family: .ipv4), length: 0), 0...0),
-                    PrefixMatch(Prefix(IPAddress(high: 0, low: 0, family: .ipv6), length: 0), 0...0),
-                ]
-            case "limit": limit = try field.number(BGPPeer.limits)
-            case "preference": preference = try field.number(BGPPeer.preferences)
-            case "prepend": prepend = try field.number(BGPPeer.prependCounts)
-            case "metric": metric = try field.number(0...UInt32.max)
-            case "communities":
-                communities = try field.all("communities, such as 65001:77 or no-export", BGPCommunity.init)
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of peers",
-                    remedy: "use \(BGPPeer.fieldNames.joined(separator: ", "))")
-            }
-        }
-        if fields.contains(where: { $0.name == "defaultOnly" }), fields.contains(where: { $0.name == "accept" }) {
-            throw RuleMistake(
-                field: "defaultOnly", reason: "is said besides accept", remedy: "leave one of them out")
-        }
-    }
-}
-
-extension BGPPeer.Liveness {
-    /// `false`, `true`, milliseconds, or milliseconds and how many may be missed.
-    fileprivate static func read(_ field: FieldValues) throws(RuleMistake) -> BGPPeer.Liveness? {
-        if field.values == ["false"] { return nil }
-        var liveness = BGPPeer.Liveness()
-        if field.values == ["true"] { return liveness }
-        guard let first = field.values.first, field.values.count <= 2, let interval = UInt32(first),
-            intervals.contains(interval)
+    private static let bfd = Form<Liveness?>("true, false, milliseconds, or [milliseconds, count]", .any) {
+        value, scope in
+        var liveness = Liveness()
+        if let isOn = value.text.flatMap(Bool.init) { return .some(isOn ? liveness : nil) }
+        let items = value.items
+        guard items.count <= 2, let interval = items.first?.text.flatMap({ UInt32($0) }),
+            Liveness.intervals.contains(interval)
         else {
-            throw RuleMistake(
-                field: field.name, reason: "is \(field.values.joined(separator: ", "))",
-                remedy: "write true, false, or milliseconds and how many may be missed, such as [100, 3]")
+            scope.mistake(
+                value, "bfd is \(value.words())",
+                "write true, false, or milliseconds and how many may be missed, such as [100, 3]")
+            return nil
         }
         liveness.interval = interval
-        if let last = field.values.dropFirst().first {
-            liveness.count = try FieldValues(name: field.name, values: [last]).number(counts)
-        }
+        if items.count == 2, let count = Form.number(Liveness.counts).read(items[1], scope) { liveness.count = count }
         return liveness
+    } write: { liveness, _ in
+        liveness.map { .array([.integer(Int($0.interval)), .integer(Int($0.count))]) } ?? false
     }
-}
 
-extension FieldValues {
-    func flag() throws(RuleMistake) -> Bool { try one("true or false") { ["true": true, "false": false][$0] } }
+    /// Only read: it is written as `accept`.
+    private var acceptsOnlyDefault: Bool {
+        get { false }
+        set { if newValue { accepted = [PrefixMatch(.all(.ipv4), 0...0), PrefixMatch(.all(.ipv6), 0...0)] } }
+    }
+
+    package var caption: String? { address.description }
+
+    /// The peer in words. A short hash shows that the password changed, without revealing it.
+    package var text: String {
+        var peer = self
+        peer.password = password.map { "no. \(stableHash($0) % 4096)" }
+        return peer.value(.manifest).words(items: " and ", members: ", ")
+    }
 }

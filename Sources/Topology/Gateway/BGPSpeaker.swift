@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// What a router says of itself to routers outside, by all of its uplinks alike (BGP-4, RFC 4271).
@@ -73,63 +74,29 @@ extension Announcement: CustomStringConvertible {
     }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension BGPSpeaker {
-    /// What may be said of it.
-    package static let fieldNames = ["as", "id", "announce", "maxPaths", "near", "patience", "leaderless"]
+extension BGPSpeaker: Record {
+    package static let blank = BGPSpeaker(system: 0)
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("as", \.system, .system, "Autonomous system of the router").required(),
+        Field("id", \.identifier, .optional(identifiers), "Router identifier").usually("each uplink's first address"),
+        Field("announce", \.announced, .list(announcement), "Networks to announce; 1024 at most"),
+        Field("maxPaths", \.maxPaths, .number(pathCounts), "Equal routes of one uplink"),
+        Field("near", \.prefersNear, .flag, "Hosts with uplinks prefer their own"),
+        Field("patience", \.patience, .number(patienceTimes), "Milliseconds that a host announces when it is cut off"),
+        Field("leaderless", \.leaderless, .number(patienceTimes), "Milliseconds that it announces without a leader"),
+    ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list = [(name: "as", values: ["\(system)"])]
-        if let identifier { list.append(("id", ["\(identifier)"])) }
-        if !announced.isEmpty { list.append(("announce", announced.map(\.description))) }
-        let usual = BGPSpeaker(system: system)
-        if maxPaths != usual.maxPaths { list.append(("maxPaths", ["\(maxPaths)"])) }
-        if prefersNear { list.append(("near", ["true"])) }
-        if patience != usual.patience { list.append(("patience", ["\(patience)"])) }
-        if leaderless != usual.leaderless { list.append(("leaderless", ["\(leaderless)"])) }
-        return list
+    private static let identifiers = Form<IPv4Address>.described("an IPv4 address") {
+        IPv4Address($0).flatMap { $0.bits == 0 ? nil : $0 }
     }
-
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])]) throws(RuleMistake) {
-        guard let number = fields.first(where: { $0.name == "as" }) else {
-            throw RuleMistake(field: "as", reason: "is missing", remedy: "write as: 65001, the router's own system")
-        }
-        self.init(system: try FieldValues(name: "as", values: number.values).system())
-        for (name, values) in fields where name != "as" {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "id":
-                identifier = try field.one("an IPv4 address", { IPv4Address($0).flatMap { $0.bits == 0 ? nil : $0 } })
-            case "announce":
-                announced = try field.all(
-                    "networks, such as 203.0.113.0/24, 203.0.113.0/24 each or 203.0.113.0/24 local", Announcement.init)
-            case "maxPaths": maxPaths = try field.number(BGPSpeaker.pathCounts)
-            case "near": prefersNear = try field.flag()
-            case "patience": patience = try field.number(BGPSpeaker.patienceTimes)
-            case "leaderless": leaderless = try field.number(BGPSpeaker.patienceTimes)
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of bgp",
-                    remedy: "use \(BGPSpeaker.fieldNames.joined(separator: ", "))")
-            }
-        }
+    private static let announcement = Form<Announcement>.described("NETWORK, NETWORK each, or NETWORK local") {
+        Announcement($0)
     }
 }
 
-extension FieldValues {
-    /// The number of an autonomous system.
-    func system() throws(RuleMistake) -> UInt32 {
-        try one("the number of an autonomous system, such as 65001") {
-            UInt32($0).flatMap { BGPSpeaker.isSystem($0) ? $0 : nil }
-        }
-    }
-
-    /// A number of a range.
-    func number<Number: FixedWidthInteger>(_ range: ClosedRange<Number>) throws(RuleMistake) -> Number {
-        try one("\(range.lowerBound) to \(range.upperBound)") {
-            Number($0).flatMap { range.contains($0) ? $0 : nil }
-        }
+extension Form<UInt32> {
+    static let system = described("an AS number such as 65001") {
+        UInt32($0).flatMap { BGPSpeaker.isSystem($0) ? $0 : nil }
     }
 }

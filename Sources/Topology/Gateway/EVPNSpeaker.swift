@@ -100,24 +100,3 @@ extension Topology {
         }
     }
 }
-
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    mutating func speaker(_ speaker: EVPNSpeaker) {
-        number(speaker.system)
-        list(speaker.peers) { out, peer in
-            out.number(peer.address.bits)
-            out.number(peer.system)
-        }
-    }
-}
-
-extension ByteReader {
-    mutating func evpnSpeaker() throws(MalformedBytes) -> EVPNSpeaker {
-        var speaker = EVPNSpeaker(system: try number())
-        speaker.peers = try list { reader throws(MalformedBytes) in
-            EVPNSpeaker.Peer(IPv4Address(bits: try reader.number()), system: try reader.number())
-        }
-        return speaker
-    }
-}

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// That a bridge's port leads to the same network outside as other ports of the bridge do, on the same host or on others: one of

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// How a host is reached by others at addresses that belong to none of its cards: it tells the routers next to it where they are, and
@@ -26,7 +27,7 @@ package struct UnderlayPlan: Sendable, Hashable {
     package var problems: [Problem] {
         var found: [Problem] = []
         func problem(_ reason: String, _ remedy: String, _ peer: BGPPeer? = nil) {
-            found.append(Problem(peer.map { "peer \($0.address)" } ?? "underlay", reason, remedy: remedy))
+            found.append(Problem(peer.map { "underlay peer \($0.address)" } ?? "underlay", reason, remedy: remedy))
         }
         if loopbacks.isEmpty { problem("has no address", "write loopback: 192.0.2.1") }
         if loopbacks.count > Self.mostLoopbacks {
@@ -68,4 +69,16 @@ extension IPAddress {
     fileprivate var isUnspecified: Bool { high | low == 0 }
     /// Whether it is one of those by which a host means itself.
     fileprivate var isOfThisHost: Bool { family == .ipv4 ? high >> 56 == 127 : high == 0 && low == 1 }
+}
+
+extension UnderlayPlan: Record {
+    package static let blank = UnderlayPlan([], speaker: .blank, peers: [])
+    package static let fields: [Field] = [
+        Field("loopback", \.loopbacks, .list(.address), "The host's own addresses"),
+        Field("bgp", \.speaker, .record(fields: speakerFields), "Its BGP settings").inline(),
+        Field("peers", \.peers, .records(), "The routers next to it").labeled("peer"),
+        Field("snippet", \.snippet, .optional(.string), "More configuration for the daemon"),
+    ]
+
+    private static let speakerFields = BGPSpeaker.fields.filter { ["as", "id", "maxPaths"].contains($0.key.name) }
 }

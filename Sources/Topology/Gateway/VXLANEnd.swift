@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// That a bridge's port leads to VXLAN end points of others (RFC 7348): switches or hosts whose addresses are known, each of which
@@ -24,75 +25,38 @@ package struct VXLANEnd: Sendable, Hashable {
     package static let mostRemotes = 256
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension VXLANEnd {
-    /// What may be said of it.
-    package static let fieldNames = ["vni", "vteps", "as", "peers", "local", "udp"]
+extension VXLANEnd: Record {
+    package static let blank = VXLANEnd(identifier: 0, remotes: [])
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("vni", \.identifier, .number(1...0xff_ffff), "Identifier of the network").required(),
+        Field("vteps", \.remotes, .list(.ipv4), "The other end points; 256 at most"),
+        Field("as", \.speaker, .optional(speakers), "EVPN: this host's AS, in place of `vteps`"),
+        Field(
+            "peers", .list(.string.showing("ADDRESS, or ADDRESS as AS")), "EVPN: routers or switches; 64 at most",
+            get: \.peers
+        ).needs("as"),
+        Field("local", \.local, .optional(.ipv4), "This host's end").usually("its tunnel address"),
+        Field("udp", \.port, .number(1...65_535), "UDP port of all end points"),
+    ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list = [("vni", ["\(identifier)"])]
-        if speaker == nil || !remotes.isEmpty { list.append(("vteps", remotes.map(\.description))) }
-        if let speaker {
-            list.append(("as", ["\(speaker.system)"]))
-            list.append(("peers", speaker.peers.map(speaker.text)))
-        }
-        if let local { list.append(("local", ["\(local)"])) }
-        if port != VXLAN.port { list.append(("udp", ["\(port)"])) }
-        return list.map { (name: $0.0, values: $0.1) }
-    }
+    private static let speakers = Form.system.map(read: EVPNSpeaker.init(system:), write: \.system)
+    private var peers: [String] { speaker.map { $0.peers.map($0.text) } ?? [] }
 
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])]) throws(RuleMistake) {
-        self.init(identifier: 0, remotes: [])
-        if let said = fields.first(where: { $0.name == "as" }) {
-            speaker = EVPNSpeaker(system: try FieldValues(name: "as", values: said.values).system())
-        }
-        for (name, values) in fields {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "vni":
-                identifier = try field.one("1 to 16777215") { UInt32($0).flatMap { 1...0xff_ffff ~= $0 ? $0 : nil } }
-            case "vteps":
-                var found: Set<IPv4Address> = []
-                for value in values {
-                    guard let address = IPv4Address(value) else {
-                        throw RuleMistake(field: name, reason: "names \(value)", remedy: "use IPv4 addresses")
-                    }
-                    found.insert(address)
-                }
-                remotes = found.sorted { $0.bits < $1.bits }
-            case "as": break
-            case "peers":
-                guard let known = speaker else {
-                    throw RuleMistake(
-                        field: name, reason: "is said, and no system", remedy: "say this host's: as: 65000")
-                }
-                var found: [EVPNSpeaker.Peer] = []
-                for value in values {
-                    guard let peer = known.peer(reading: value) else {
-                        throw RuleMistake(
-                            field: name, reason: "names \(value)",
-                            remedy: "use IPv4 addresses, with their system where it is another: 192.0.2.4 as 65004")
-                    }
-                    if found.contains(where: { $0.address == peer.address }) {
-                        throw RuleMistake(
-                            field: name, reason: "names \(peer.address) twice", remedy: "leave one of them out")
-                    }
-                    found.append(peer)
-                }
-                speaker?.peers = found.sorted { $0.address.bits < $1.address.bits }
-            case "local": local = try field.one("an IPv4 address") { IPv4Address($0) }
-            case "udp": port = try field.one("1 to 65535") { UInt16($0).flatMap { $0 > 0 ? $0 : nil } }
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of VXLAN end points",
-                    remedy: "use \(VXLANEnd.fieldNames.joined(separator: ", "))")
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        remotes = Set(remotes).sorted { $0.bits < $1.bits }
+        for text in given["peers"]?.items.compactMap(\.text) ?? [] {
+            guard let peer = speaker?.peer(reading: text) else {
+                throw Mistake(
+                    "peers names \(text)", "use IPv4 addresses, with their AS if it is another: 192.0.2.4 as 65004",
+                    at: "peers")
             }
+            if speaker?.peers.contains(where: { $0.address == peer.address }) == true {
+                throw Mistake("peers names \(peer.address) twice", "leave one of them out", at: "peers")
+            }
+            speaker?.peers.append(peer)
         }
-        if identifier == 0 {
-            throw RuleMistake(field: "vni", reason: "is not said", remedy: "say the network's identifier: vni: 5000")
-        }
+        speaker?.peers.sort { $0.address.bits < $1.address.bits }
     }
 }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// A list of rules, in the manner of iptables: the first that decides wins, and its end lets the packet go on.
@@ -64,4 +65,35 @@ package struct Filters: Sendable, Hashable {
 
     /// Whether there is none.
     package var isEmpty: Bool { inbound == nil && outbound == nil }
+}
+
+extension Chain: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 6, "chain", rank: 8, table: .init(\.chains))
+    package static let spelling = Spelling(body: "rules")
+    package static let columns = [Column(counting: "rules")]
+    package static let fields: [Field] = [
+        Field("rules", \.rules, .records().protecting(unless: "[]"), "The rules, in order").labeled("rule").always()
+            .planned { $0.rules.map { ("rule \($0.id)", $0.description) } }
+    ]
+
+    package static func details(of chain: Value) -> (columns: [Column], rows: [Value])? {
+        ([Column("id", title: "RULE"), Column("action"), Column("match")], chain["rules"]?.items ?? [])
+    }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
+}
+
+extension Rule: Record {
+    package static let blank = Rule(id: "", action: .drop)
+    package static let spelling = Spelling("Rule")
+    package static let fields: [Field] = [
+        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
+        Field("match", \.condition, Condition.inRule, "The packets that it is for").inline().usually("all"),
+        Field("action", \.action, actions, "The fate of these packets").required(),
+    ]
+
+    private static let actions = Form<Action>.described(
+        "accept, drop, reject, return, continue, log or jump CHAIN",
+        .string(pattern: "^(accept|drop|reject|return|continue|log|jump [0-9A-Za-z][0-9A-Za-z._-]{0,62})$"),
+        parse: Action.init)
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// Ports that rules name together. Which they are, the ports say: see ``Port/groups``.
@@ -9,10 +10,7 @@ package struct PortGroup: Sendable, Equatable {
     /// have to know of a connection they are told before its first packet goes on.
     package var isStateful = false
 
-    package init(path: DevicePath, isStateful: Bool = false) {
-        self.path = path
-        self.isStateful = isStateful
-    }
+    package init(path: DevicePath) { self.path = path }
 }
 
 /// Addresses that rules name together: thousands cost no more than one.
@@ -26,4 +24,22 @@ package struct AddressGroup: Sendable, Equatable {
     package static let membersPerGroup = 65_536
 
     package init(path: DevicePath) { self.path = path }
+}
+
+extension PortGroup: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 7, "port-group", layout: .list, table: .init(\.portGroups))
+    package static let fields: [Field] = [
+        Field("stateful", \.isStateful, .flag, "Answers may come back by any port of the group").always(in: .api)
+    ]
+}
+
+extension AddressGroup: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 8, "address-group", rank: 6, table: .init(\.addressGroups))
+    package static let spelling = Spelling(body: "addresses")
+    package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
+    package static let fields: [Field] = [
+        Field("addresses", \.members, .set(.addressOrNetwork), "The members; 65,536 at most").always()
+    ]
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// Rules as people write and read them, the same in manifests, JSON and tables.
@@ -34,52 +35,6 @@ extension Rule.Action: CustomStringConvertible {
         let words = text.split(separator: " ")
         guard words.count == 2, words[0] == "jump", isValidName(words[1]) else { return nil }
         self = .jump(String(words[1]))
-    }
-}
-
-extension Condition: CustomStringConvertible {
-    /// What must hold, with commas between; nothing for every packet.
-    package var description: String {
-        fields.map { "\($0.name) \($0.values.joined(separator: " "))" }.joined(separator: ", ")
-    }
-
-    /// What is said, field by field. A field that is inverted is named so: `notSource`.
-    package var fields: [(name: String, values: [String])] {
-        var list: [(name: String, values: [String])] = []
-        func add<Value>(_ field: ConditionField, _ match: Match<Value>?, _ text: (Value) -> [String]) {
-            guard let match else { return }
-            list.append((match.isInverted ? field.inverted : field.rawValue, text(match.value)))
-        }
-        func sorted<Element>(_ elements: Set<Element>) -> [String]
-        where Element: Comparable & CustomStringConvertible { elements.sorted().map(\.description) }
-        func one(_ value: some CustomStringConvertible) -> [String] { [value.description] }
-        add(.inPort, inPorts, sorted)
-        add(.outPort, outPorts, sorted)
-        add(.inPortGroup, inPortGroup, one)
-        add(.outPortGroup, outPortGroup, one)
-        add(.ingressPortGroup, ingressPortGroup, one)
-        add(.traversed, traversed, one)
-        add(.etherType, etherType) { [EtherType.name(of: $0)] }
-        add(.sourceMAC, sourceMAC, one)
-        add(.destinationMAC, destinationMAC, one)
-        add(.vlan, vlan, one)
-        add(.protocol, ipProtocol) { [IPProtocol.name(of: $0)] }
-        add(.source, sources, sorted)
-        add(.destination, destinations, sorted)
-        add(.sourceGroup, sourceGroup, one)
-        add(.destinationGroup, destinationGroup, one)
-        add(.dscp, dscp, one)
-        add(.fragment, fragment.map { Match($0) }) { [$0.rawValue] }
-        add(.sourcePort, sourcePorts, sorted)
-        add(.destinationPort, destinationPorts, sorted)
-        add(.icmp, icmp, one)
-        add(.tcpFlags, tcpFlags, one)
-        add(.state, states.map { Match($0) }) { states in
-            ConnectionState.allCases.filter(states.contains).map(\.rawValue)
-        }
-        add(.direction, direction.map { Match($0) }) { [$0.rawValue] }
-        if isInverted { list.append(("inverted", ["true"])) }
-        return list
     }
 }
 
@@ -136,7 +91,30 @@ extension FlagsMatch: CustomStringConvertible {
     }
 }
 
-extension Filters {
-    /// What a plan tells of them.
-    var fields: [(String, String)] { [("inbound", inbound ?? ""), ("outbound", outbound ?? "")] }
+extension PortRange {
+    /// Reads what ``description`` writes. What ends before it begins is read: validation tells.
+    package init?(_ text: String) {
+        let parts = text.split(separator: "-", omittingEmptySubsequences: false)
+        guard let first = parts.first.flatMap({ UInt16($0) }), parts.count <= 2 else { return nil }
+        if parts.count == 1 {
+            self.init(first, first)
+        } else {
+            guard let last = UInt16(parts[1]) else { return nil }
+            self.init(first, last)
+        }
+    }
+}
+
+extension ICMPMatch {
+    /// Reads what ``description`` writes.
+    package init?(_ text: String) {
+        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+        guard let type = parts.first.flatMap({ UInt8($0) }), parts.count <= 2 else { return nil }
+        if parts.count == 1 {
+            self.init(type: type)
+        } else {
+            guard let code = UInt8(parts[1]) else { return nil }
+            self.init(type: type, code: code)
+        }
+    }
 }

@@ -8,18 +8,6 @@ extension Topology {
         chains[DevicePath(tenant: tenant, name: name)]
     }
 
-    func checkFilters(
-        _ filters: Filters, of object: some CustomStringConvertible, tenant: String, _ found: inout [Problem]
-    ) {
-        for (word, name) in [("inbound", filters.inbound), ("outbound", filters.outbound)] {
-            guard let name, chain(name, of: tenant) == nil else { continue }
-            found.append(
-                Problem(
-                    object, "\(word) filter \(name) does not exist",
-                    remedy: "add the chain to tenant \(tenant), or take the filter away"))
-        }
-    }
-
     func check(_ chain: Chain, _ found: inout [Problem]) {
         if chain.rules.count > Chain.rulesPerChain {
             found.append(
@@ -165,16 +153,6 @@ extension Topology {
         }
         if let states = condition.states, states.isEmpty {
             problem("names no state", "say new, established, related or invalid")
-        }
-    }
-
-    func checkGroups(of port: Port, _ found: inout [Problem]) {
-        let tenant = port.path.device.tenant
-        for group in port.groups.sorted() where portGroups[DevicePath(tenant: tenant, name: group)] == nil {
-            found.append(
-                Problem(
-                    port.path, "port group \(group) does not exist",
-                    remedy: "add it to tenant \(tenant), or take the port out of it"))
         }
     }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// A group of ports, with what their machines may get and send.
@@ -73,6 +74,8 @@ package struct AllowedAddress: Sendable, Hashable, Comparable {
 }
 
 extension AllowedAddress: CustomStringConvertible {
+    static let form = Form<Self>.described("an address, a network, or \"ADDRESS MAC\"") { AllowedAddress($0) }
+
     /// As in `10.0.0.9/32`, `10.0.0.9/32 02:00:00:00:00:09`.
     package var description: String { mac.map { "\(prefix) \($0)" } ?? "\(prefix)" }
 
@@ -110,88 +113,7 @@ extension SecurityRule: CustomStringConvertible {
     }
 }
 
-extension SecurityGroup {
-    /// What a plan tells of it.
-    var fields: [(String, String)] {
-        inward.map { ("in \($0.id)", $0.description) } + outward.map { ("out \($0.id)", $0.description) }
-    }
-}
-
-// MARK: - As written
-
 extension SecurityRule {
-    /// What a rule may say, by the name that people write.
-    package static let names = ["id", "protocol", "port", "icmp", "network", "group", "addressGroup"]
-
-    /// Reads what ``written`` writes.
-    package init(reading fields: [(name: String, values: [String])], id: String) throws(RuleMistake) {
-        self.init(id: id)
-        var remotes: [String] = []
-        for (name, values) in fields {
-            func one(_ form: String) throws(RuleMistake) -> String {
-                guard values.count == 1 else {
-                    throw RuleMistake(field: name, reason: "has \(values.count) values", remedy: "write \(form)")
-                }
-                return values[0]
-            }
-            func bad(_ text: String, _ form: String) -> RuleMistake {
-                RuleMistake(field: name, reason: "is \"\(text)\"", remedy: "write \(form)")
-            }
-            switch name {
-            case "protocol":
-                let form = "tcp, udp, sctp, icmp, icmpv6 or a number"
-                let text = try one(form)
-                guard let number = IPProtocol.number(text) else { throw bad(text, form) }
-                ipProtocol = number
-            case "port":
-                for text in values {
-                    guard let range = PortRange(text) else { throw bad(text, "80, or 8000-8999") }
-                    ports.insert(range)
-                }
-            case "icmp":
-                let form = "a type such as 8, or 3/4 with its code"
-                let text = try one(form)
-                guard let match = ICMPMatch(text) else { throw bad(text, form) }
-                icmp = match
-            case "network":
-                remotes.append(name)
-                var networks: Set<Prefix> = []
-                for text in values { networks.insert(try readNetwork(text, field: name)) }
-                if networks.isEmpty {
-                    throw RuleMistake(field: name, reason: "is empty", remedy: "name one at least, or leave it out")
-                }
-                remote = .networks(networks)
-            case "group", "addressGroup":
-                remotes.append(name)
-                let text = try one("a name")
-                guard isValidName(text) else { throw bad(text, "a name") }
-                remote = name == "group" ? .group(text) : .addressGroup(text)
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is no field of a rule",
-                    remedy: "use \(SecurityRule.names.joined(separator: ", "))")
-            }
-        }
-        if remotes.count > 1 {
-            throw RuleMistake(
-                field: remotes[1], reason: "stands beside \(remotes[0])", remedy: "make two rules of it")
-        }
-    }
-
-    /// What is said, field by field.
-    package var written: [(name: String, values: [String])] {
-        var fields: [(name: String, values: [String])] = []
-        if let ipProtocol { fields.append(("protocol", [IPProtocol.name(of: ipProtocol)])) }
-        if !ports.isEmpty { fields.append(("port", ports.sorted().map(\.description))) }
-        if let icmp { fields.append(("icmp", [icmp.description])) }
-        switch remote {
-        case .anyone: break
-        case .networks(let networks): fields.append(("network", networks.sorted().map(\.description)))
-        case .group(let name): fields.append(("group", [name]))
-        case .addressGroup(let name): fields.append(("addressGroup", [name]))
-        }
-        return fields
-    }
 
     /// The rule as a condition of a chain.
     ///
@@ -215,17 +137,64 @@ extension SecurityRule {
     }
 }
 
-/// A network, or an address alone, which is a network of one.
-func readNetwork(_ text: String, field: String) throws(RuleMistake) -> Prefix {
-    if let address = IPAddress(text) { return Prefix(address, length: address.family.width) }
-    func bad(_ form: String) -> RuleMistake {
-        RuleMistake(field: field, reason: "is \"\(text)\"", remedy: "write \(form)")
-    }
-    do { return try Prefix(parsing: text) } catch {
-        switch error {
-        case .malformed: throw bad("an address, or a network such as 10.0.0.0/24")
-        case .length(let max): throw bad("a length from 0 to \(max)")
-        case .hostBits(let network): throw bad("\(network)")
+extension SecurityGroup: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 9, "security-group", table: .init(\.securityGroups))
+    package static let columns = [Column(counting: "in"), Column(counting: "out", empty: "everything")]
+    package static let fields: [Field] = [
+        Field("in", \.inward, rules, "Packets that its machines may get; 512 rules at most").always(in: .api)
+            .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
+        Field("out", \.outward, rules.protecting(unless: "out: []"), "Packets that they may send; 512 rules at most")
+            .usually("all").labeled("out rule").planned { $0.outward.map { ("out \($0.id)", $0.description) } },
+    ]
+
+    private static let rules = Form<[SecurityRule]>.records(.record().protecting(unless: "- {}"))
+
+    package static func details(of group: Value) -> (columns: [Column], rows: [Value])? {
+        let rows = ["in", "out"].flatMap { way in
+            (group[way]?.items ?? []).map { Value(.object($0.members + [.init("way", .string(way))])) }
         }
+        return ([Column("way"), Column("id"), Column("match", title: "LETS PASS", empty: "everything")], rows)
+    }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
+}
+
+extension SecurityRule: Record {
+    package static let blank = SecurityRule(id: "")
+    package static let spelling = Spelling("SecurityRule")
+    package static let fields: [Field] = [
+        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
+        Field("match", \.match, .record(.lists, fields: matchFields), "The packets that it lets pass").inline(),
+    ]
+
+    private static let matchFields: [Field] = [
+        Field("protocol", \.ipProtocol, .optional(.ipProtocol), "IP protocol").usually("all"),
+        Field("port", \.ports, .set(.portRange).protecting(unless: "port: []"), "Destination ports").usually("all"),
+        Field("icmp", \.icmp, .optional(.icmp), "ICMP type").usually("all"),
+        Field(
+            "network", Form<Set<Prefix>>.set(.addressOrNetwork).nonEmpty, "Addresses of the other side",
+            get: { if case .networks(let all) = $0.remote { all } else { [] } }, set: { $0.remote = .networks($1) }
+        ).usually("all"),
+        Field(
+            "group", Form<String>.name, "Security group of the other side, in place of `network`",
+            get: { if case .group(let name) = $0.remote { name } else { "" } }, set: { $0.remote = .group($1) }
+        ).excludes("network"),
+        Field(
+            "addressGroup", Form<String>.name, "Address group of the other side, in place of `network`",
+            get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
+            set: { $0.remote = .addressGroup($1) }
+        ).excludes("network", "group"),
+    ]
+
+    /// The rule without its id.
+    private var match: SecurityRule {
+        get { renamed("") }
+        set { self = newValue.renamed(id) }
+    }
+
+    private func renamed(_ id: String) -> SecurityRule {
+        var rule = self
+        rule.id = id
+        return rule
     }
 }

@@ -51,12 +51,7 @@ extension Topology {
     }
 
     func checkSecurity(of port: Port, _ found: inout [Problem]) {
-        let tenant = port.path.device.tenant
         func problem(_ reason: String, _ remedy: String) { found.append(Problem(port.path, reason, remedy: remedy)) }
-        for name in port.security.sorted() where securityGroups[DevicePath(tenant: tenant, name: name)] == nil {
-            problem(
-                "security group \(name) does not exist", "add it to tenant \(tenant), or take the port out of it")
-        }
         if port.security.count > SecurityGroup.groupsPerPort {
             problem(
                 "is in \(port.security.count) security groups, \(SecurityGroup.groupsPerPort) at most",

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// What operators set for a tenant as a whole: how many connections it may have, and how long idle ones are known.
@@ -34,11 +35,6 @@ package struct TenantSettings: Sendable, Equatable {
     /// Settings that say nothing.
     package init(name: String) { self.name = name }
 
-    /// What a plan tells of it.
-    var fields: [(String, String)] {
-        Limit.allCases.compactMap { limit in limits[limit].map { (limit.rawValue, "\($0)") } }
-            + Lifetime.allCases.compactMap { lifetime in lifetimes[lifetime].map { (lifetime.rawValue, "\($0) s") } }
-    }
 }
 
 extension Topology {
@@ -60,35 +56,26 @@ extension Topology {
     }
 }
 
-extension ByteWriter {
-    mutating func settings(_ settings: TenantSettings) {
-        text(settings.name)
-        list(settings.limits.sorted { $0.key.rawValue < $1.key.rawValue }) { out, entry in
-            out.text(entry.key.rawValue)
-            out.number(entry.value)
-        }
-        list(settings.lifetimes.sorted { $0.key.rawValue < $1.key.rawValue }) { out, entry in
-            out.text(entry.key.rawValue)
-            out.number(entry.value)
-        }
-    }
-}
+extension TenantSettings: OperatorObject {
+    package static let kind = ObjectKind(
+        Self.self, code: 10, "tenant", .plain, layout: .inTenant, table: .init(\.settings, by: \.name))
+    package static let fields: [Field] = [
+        Field(
+            "limits", \.limits, .dictionary(.choice, .number(1...largestLimit), known: Limit.allCases.map(\.rawValue)),
+            "Connections that one host keeps for the tenant"
+        )
+        .written { $1 == .api || !$0.limits.isEmpty || $0.lifetimes.isEmpty }.planned { $0.lines("limits", unit: "") },
+        Field(
+            "lifetimes", \.lifetimes,
+            .dictionary(.choice, .number(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
+            "Seconds that a connection is kept after its last packet"
+        )
+        .always(in: .api).planned { $0.lines("lifetimes", unit: " s") },
+    ]
 
-extension ByteReader {
-    mutating func settings() throws(MalformedBytes) -> TenantSettings {
-        var settings = TenantSettings(name: try name())
-        for _ in 0..<(try count()) {
-            guard let limit = TenantSettings.Limit(rawValue: try text()) else {
-                throw MalformedBytes("a bound that a later version wrote")
-            }
-            settings.limits[limit] = try number()
-        }
-        for _ in 0..<(try count()) {
-            guard let lifetime = TenantSettings.Lifetime(rawValue: try text()) else {
-                throw MalformedBytes("a lifetime that a later version wrote")
-            }
-            settings.lifetimes[lifetime] = try number()
-        }
-        return settings
+    private func lines(_ key: String, unit: String) -> [Field.Line] {
+        (value(.api)[key]?.members ?? []).map { ($0.key, $0.value.words() + unit) }
     }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 }

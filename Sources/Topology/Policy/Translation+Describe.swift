@@ -11,9 +11,6 @@ extension TranslationRule: CustomStringConvertible {
 }
 
 extension TranslationRule.Action: CustomStringConvertible {
-    /// How actions are written, for messages.
-    package static let forms = "dnat ADDRESS [port PORT], snat ADDRESS [port PORTS], masquerade or accept"
-
     /// As in `dnat 10.0.1.11 port 8080`, `snat 203.0.113.1-203.0.113.4`, `masquerade`.
     package var description: String {
         switch self {
@@ -67,8 +64,9 @@ extension TranslationTarget: CustomStringConvertible {
 extension FloatingAddress: CustomStringConvertible {
     /// As in `203.0.113.20 -> 10.0.1.12`.
     package var description: String {
-        "\(address) -> \(target)" + (port.map { " behind \($0)" } ?? "")
+        "\(address) -> \(machine)"
     }
+    var machine: String { "\(target)" + (port.map { " behind \($0)" } ?? "") }
 }
 
 extension Translation {
@@ -79,10 +77,4 @@ extension Translation {
         return ("vip", virtual[place - rules.count].id, virtual[place - rules.count].description)
     }
 
-    /// What a plan tells of it.
-    var fields: [(String, String)] {
-        rules.map { ("nat \($0.id)", $0.description) }
-            + floating.map { ("floating \($0.address)", "\($0.target)" + ($0.port.map { " behind \($0)" } ?? "")) }
-            + virtual.map { ("vip \($0.id)", $0.description) }
-    }
 }

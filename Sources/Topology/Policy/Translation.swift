@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// What a router translates addresses to.
@@ -157,6 +158,11 @@ package enum PortBlock {
     /// The pool that an address of a router is.
     package static func pool(_ address: IPAddress, of router: DevicePath) -> String { "nat/\(router)/\(address)" }
 
+    /// The router whose deletion ends the leases of a pool.
+    package static func owner(of pool: String) -> ObjectKey? {
+        read(pool: pool).map { ObjectKey(Router.kind, $0.router) }
+    }
+
     /// Reads what ``pool(_:of:)`` writes.
     package static func read(pool: String) -> (router: DevicePath, address: IPAddress)? {
         let parts = pool.split(separator: "/", omittingEmptySubsequences: false)
@@ -164,5 +170,53 @@ package enum PortBlock {
             let router = DevicePath("\(parts[1])/\(parts[2])")
         else { return nil }
         return (router, address)
+    }
+}
+
+extension TranslationRule: Record {
+    package static let blank = TranslationRule(id: "", action: .accept)
+    package static let spelling = Spelling("TranslationRule")
+    package static let fields: [Field] = [
+        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
+        Field("match", \.condition, Condition.inRule, "The connections that it is for").inline().usually("all"),
+        Field("action", \.action, actions, "Their translation").required(),
+    ]
+
+    private static let actions = Form<Action>.described(
+        "dnat ADDRESS [port PORT], snat ADDRESS [port PORTS], masquerade or accept",
+        .string(
+            pattern:
+                "^((dnat|snat) [0-9A-Fa-f.:]+(-[0-9A-Fa-f.:]+)?|masquerade)( port [0-9]{1,5}(-[0-9]{1,5})?)?$|^accept$"),
+        parse: Action.init)
+}
+
+extension FloatingAddress: Record {
+    package static let blank = FloatingAddress(.blank, target: .blank)
+    package static let spelling = Spelling("FloatingAddress", short: "target")
+    package static let fields: [Field] = [
+        Field("address", \.address, .address, "The address that others see").required().only(in: .api),
+        Field("target", \.target, .address, "The machine's own address").required(),
+        Field("port", \.port, .optional(.name), "The router's port towards the others").usually(
+            "the port whose network has the address"),
+    ]
+
+    private static let (one, list) = (Form<Self>.record(), Form<[Self]>.records())
+
+    /// The floating addresses of a router: a list in the API, a map by address in manifests.
+    static let all = Form<[Self]>("map", list.schema, keys: list.keys) { value, scope in
+        func read(_ member: Value.Member) -> Self? {
+            guard let address = Form.address.read(member.name, scope) else { return nil }
+            return scope.reading.read(one, member.value, "\(scope.object) \(address)", "target").map {
+                Self(address, target: $0.target, port: $0.port)
+            }
+        }
+        let found =
+            scope.reading.dialect == .api
+            ? list.read(value, scope) : scope.reading.members(value, scope.object).compactMap(read)
+        return found?.sorted { $0.address < $1.address }
+    } write: { all, style in
+        if style.dialect == .api { return list.write(all, style) }
+        return Value(
+            .object(all.map { .init("\($0.address)", $0.port == nil ? .string("\($0.target)") : $0.value(style)) }))
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// What machines of an IPv6 network on a bridge are told of it by router advertisements (RFC 4861): they make themselves
@@ -28,85 +29,36 @@ package struct AdvertisedPrefix: Sendable, Hashable {
     package init(_ prefix: Prefix) { self.prefix = prefix }
 }
 
-/// As people write and read them, the same in manifests, JSON and tables.
-extension AdvertisedPrefix {
-    /// What may be said of one.
-    package static let fieldNames = ["prefix", "router", "dns", "search", "mtu", "lifetime"]
+extension AdvertisedPrefix: Record {
+    package static let blank = AdvertisedPrefix(.all(.ipv6))
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("prefix", \.prefix, .network, "/16 to /126; machines make addresses of a /64 only").usually(
+            "the bridge's"),
+        Field("router", \.isRouted, .flag, "The bridge's router is the default gateway"),
+        Field("dns", \.nameServers, .list(.address), "IPv6 name servers; 8 at most").usually("the bridge's `dns`"),
+        Field("search", \.search, .list(.domain), "Search domains; 8 at most").usually("the bridge's `dns`"),
+        Field("mtu", \.mtu, .optional(.number(1280...65_535)), "MTU of the machines").usually("what tunnels leave"),
+        Field("lifetime", \.lifetime, .number(lifetimes), "Seconds that addresses last"),
+    ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list: [(name: String, values: [String])] = [("prefix", [prefix.description])]
-        if !isRouted { list.append(("router", ["false"])) }
-        if !nameServers.isEmpty { list.append(("dns", nameServers.map(\.description))) }
-        if !search.isEmpty { list.append(("search", search)) }
-        if let mtu { list.append(("mtu", ["\(mtu)"])) }
-        if lifetime != 86_400 { list.append(("lifetime", ["\(lifetime)"])) }
-        return list
+    private static func networks(_ scope: Scope) -> [Prefix] {
+        (scope.parent as? Bridge)?.subnets.filter { $0.family == .ipv6 } ?? []
     }
 
-    /// Reads what ``fields`` writes.
-    ///
-    /// - Parameter standard: the network, unless said.
-    package init(
-        reading fields: [(name: String, values: [String])], standard: Prefix? = nil
-    ) throws(RuleMistake) {
-        var prefix = standard
-        if let own = fields.first(where: { $0.name == "prefix" }) {
-            let text = try RuleMistake.one("prefix", own.values)
-            guard let read = try? Prefix(parsing: text) else {
-                throw RuleMistake(
-                    field: "prefix", reason: "is \"\(text)\"", remedy: "write a network such as fd00:1::/64")
-            }
-            prefix = read
-        }
-        guard let prefix else {
-            throw RuleMistake(
-                field: "prefix", reason: "is missing", remedy: "name a network, or give the bridge an IPv6 subnet")
-        }
-        self.init(prefix)
-        for (name, values) in fields where name != "prefix" {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "router":
-                isRouted = try field.one("true or false") { $0 == "true" ? true : $0 == "false" ? false : nil }
-            case "dns": nameServers = try field.all("an address such as fd00:1::53", { IPAddress($0) })
-            case "search": search = values
-            case "mtu": mtu = try field.one("1280 to 65535") { Int($0) }
-            case "lifetime": lifetime = try field.one("seconds") { UInt32($0) }
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of an advertised network",
-                    remedy: "use \(AdvertisedPrefix.fieldNames.joined(separator: ", "))")
-            }
-        }
+    /// The meaning of `ra: true`: all IPv6 networks of the bridge.
+    static func all(_ scope: Scope) -> Value {
+        networks(scope).isEmpty ? [:] : .array(networks(scope).map { ["prefix": .string("\($0)")] })
     }
-}
 
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    mutating func advertised(_ list: [AdvertisedPrefix]) {
-        self.list(list) { out, one in
-            out.prefix(one.prefix)
-            out.flag(one.isRouted)
-            out.list(one.nameServers) { $0.address($1) }
-            out.list(one.search) { $0.text($1) }
-            out.optional(one.mtu) { $0.count($1) }
-            out.number(one.lifetime)
-        }
-    }
-}
+    package var caption: String? { prefix.description }
 
-extension ByteReader {
-    mutating func advertised() throws(MalformedBytes) -> [AdvertisedPrefix] {
-        try list { reader throws(MalformedBytes) in
-            var one = AdvertisedPrefix(try reader.prefix())
-            one.isRouted = try reader.flag()
-            one.nameServers = try reader.list { reader throws(MalformedBytes) in try reader.address() }
-            one.search = try reader.list { reader throws(MalformedBytes) in try reader.text() }
-            one.mtu = try reader.flag() ? try reader.count16() : nil
-            one.lifetime = try reader.number()
-            return one
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        if given["prefix"] != nil { return }
+        guard let first = Self.networks(scope).first else {
+            throw Mistake("has no network", "give the bridge an IPv6 subnet, or write prefix: \"fd00:1::/64\"")
         }
+        prefix = first
     }
 }
 

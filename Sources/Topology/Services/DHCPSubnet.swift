@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// What machines of a network on a bridge are told when they ask for an address, by DHCP (RFC 2131, 2132) or DHCPv6 (RFC 8415).

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// Copies of what passes ports and devices of a tenant, for somebody who looks at it: an analyzer at a port, or one outside of
@@ -93,60 +94,56 @@ package struct Mirror: Sendable, Equatable {
     }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension Mirror {
-    /// What may be said of it besides `match`.
-    package static let fieldNames = [
-        "enabled", "from", "direction", "to", "length", "limit", "sample", "idle", "active",
+extension Mirror: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 12, "mirror", table: .init(\.mirrors))
+    package static let spelling = Spelling(manifest: .lists)
+    package static let columns = [
+        Column("from", most: 4), Column("direction"), Column("to"),
+        Column(title: "STATE") { $0["enabled"] == false ? "off" : "on" },
+    ]
+    package static let fields: [Field] = [
+        Field("enabled", \.isEnabled, .flag, "A disabled mirror copies nothing").always(in: .api),
+        Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required(),
+        Field("direction", \.direction, .choice, "Of ports: into the device, out of it, or both").always(),
+        Field("to", \.target, targets, "The receiver of the copies").required(),
+        Field("length", \.length, .optional(.number(lengths)), "Bytes of each frame; userspace engine, not `ipfix`")
+            .usually("all"),
+        Field("limit", \.limit, .optional(.limit).or("0", nil), "Limit for all copies of one host; 0: none")
+            .planned { [("limit", $0.limit?.text ?? "")] },
+        Field("sample", \.sample, .optional(.number(samples)), "One of so many packets").usually("1; 100 with `ipfix`"),
+        Field("idle", \.times.idle, .number(RecordTimes.range), "`ipfix`: seconds until a silent flow is reported")
+            .written { $1 == .api ? $0.target.isRecord : $0.times.idle != RecordTimes().idle },
+        Field("active", \.times.active, .number(RecordTimes.range), "`ipfix`: seconds until a busy flow is reported")
+            .written { $1 == .api ? $0.target.isRecord : $0.times.active != RecordTimes().active },
+        Field("match", \.conditions, .records(), "One has to hold; 64 at most, without `state` and `direction`")
+            .usually("all packets").planned {
+                zip(1..., $0.conditions).map { ("match \($0)", $1.value(.manifest).words()) }
+            },
     ]
 
-    /// What is said but conditions, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list: [(name: String, values: [String])] = []
-        if !isEnabled { list.append(("enabled", ["false"])) }
-        list.append(("from", sources.sorted()))
-        list.append(("direction", [direction.rawValue]))
-        list.append(("to", ["\(target)"]))
-        if let length { list.append(("length", ["\(length)"])) }
-        if let limit { list.append(("limit", [limit.text])) }
-        if let sample { list.append(("sample", ["\(sample)"])) }
-        let usual = RecordTimes()
-        if times.idle != usual.idle { list.append(("idle", ["\(times.idle)"])) }
-        if times.active != usual.active { list.append(("active", ["\(times.active)"])) }
-        return list
+    private static let source = Form<String>.checked("a device, or device/port") { isValidName($0) || isLocalPort($0) }
+    private static let targets = Form<Target>.scalar(
+        Target.forms, parse: { Target($0, tenant: $1.tenant) }, write: { target, _ in .string("\(target)") })
+
+    package init(path: DevicePath) { self.init(path: path, target: .ipfix(.blank, port: 0)) }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
+
+    package func reservedChange(from old: Mirror?) -> String? {
+        if let port = target.port {
+            return port.device.tenant == path.tenant ? nil : "copies to a port of another tenant"
+        }
+        guard var old, old.target == target else { return "copies to \(target)" }
+        // Sampling more packets costs all tenants of the hosts, so a tenant may only switch it on and off.
+        old.isEnabled = isEnabled
+        return target.isRecord && old != self ? "flow records (except enabled)" : nil
     }
 
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])], path: DevicePath) throws(RuleMistake) {
-        guard let to = fields.first(where: { $0.name == "to" }) else {
-            throw RuleMistake(field: "to", reason: "is missing", remedy: "write to: \(Target.forms)")
-        }
-        let target = try FieldValues(name: "to", values: to.values).one(Target.forms) {
-            Target($0, tenant: path.tenant)
-        }
-        self.init(path: path, target: target)
-        for (name, values) in fields where name != "to" {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "enabled": isEnabled = try field.one("true or false") { ["true": true, "false": false][$0] }
-            case "from":
-                sources = Set(
-                    try field.all("a device, or device/port, of the same tenant") { text in
-                        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-                        return parts.count <= 2 && parts.allSatisfy { isValidName(String($0)) } ? text : nil
-                    })
-            case "direction": direction = try field.one("in, out or both", Direction.init(rawValue:))
-            case "length": length = try field.one("bytes, such as 128") { UInt16($0) }
-            case "limit": limit = try field.one("bits a second, such as 100M", RateLimit.init(text:))
-            case "sample": sample = try field.one("a number: of so many packets one", { UInt32($0) })
-            case "idle": times.idle = try field.one("seconds", { UInt16($0) })
-            case "active": times.active = try field.one("seconds", { UInt16($0) })
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of mirrors",
-                    remedy: "use \((Mirror.fieldNames + ["match"]).joined(separator: ", "))")
-            }
-        }
+    /// Sources that were deleted would be mistakes in a manifest.
+    package func exported(from topology: Topology) -> Mirror {
+        var mirror = self
+        mirror.sources.subtract(topology.missingSources(of: self))
+        return mirror
     }
 }
 
@@ -187,86 +184,6 @@ extension Mirror.Target: CustomStringConvertible {
             self = .erspan(address, session: session)
         default: return nil
         }
-    }
-}
-
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    mutating func direction(_ direction: Mirror.Direction) {
-        number(UInt8(Mirror.Direction.allCases.firstIndex(of: direction) ?? 0))
-    }
-
-    mutating func mirror(_ mirror: Mirror, format: UInt8) {
-        path(mirror.path)
-        flag(mirror.isEnabled)
-        list(mirror.sources.sorted()) { $0.text($1) }
-        direction(mirror.direction)
-        list(mirror.conditions) { $0.condition($1) }
-        switch mirror.target {
-        case .port(let path):
-            number(UInt8(0))
-            self.path(path)
-        case .gre(let address, let key):
-            number(UInt8(1))
-            number(address.bits)
-            number(key)
-        case .erspan(let address, let session):
-            number(UInt8(2))
-            number(address.bits)
-            number(session)
-        case .ipfix(let address, let port):
-            number(UInt8(3))
-            self.address(address)
-            number(port)
-        }
-        number(mirror.length ?? 0)
-        number(mirror.limit?.kilobits ?? 0)
-        if format > 1 {
-            number(mirror.sample ?? 0)
-            number(mirror.times.idle)
-            number(mirror.times.active)
-        }
-    }
-}
-
-extension ByteReader {
-    mutating func direction() throws(MalformedBytes) -> Mirror.Direction {
-        let number: UInt8 = try number()
-        guard Int(number) < Mirror.Direction.allCases.count else { throw MalformedBytes("direction \(number)") }
-        return Mirror.Direction.allCases[Int(number)]
-    }
-
-    mutating func mirror(format: UInt8) throws(MalformedBytes) -> Mirror {
-        let name = try devicePath()
-        let isEnabled = try flag()
-        let sources = try list { reader throws(MalformedBytes) in try reader.text() }
-        let direction = try direction()
-        let conditions = try list { reader throws(MalformedBytes) in try reader.condition() }
-        let kind: UInt8 = try number()
-        let target: Mirror.Target
-        switch kind {
-        case 0: target = .port(try portPath())
-        case 1: target = .gre(IPv4Address(bits: try number()), key: try number())
-        case 2: target = .erspan(IPv4Address(bits: try number()), session: try number())
-        case 3 where format > 1: target = .ipfix(try address(), port: try number())
-        default: throw MalformedBytes("a mirror to a target of kind \(kind), which a later version knows")
-        }
-        var mirror = Mirror(path: name, target: target)
-        mirror.isEnabled = isEnabled
-        mirror.sources = Set(sources)
-        mirror.direction = direction
-        mirror.conditions = conditions
-        let length: UInt16 = try number()
-        mirror.length = length == 0 ? nil : length
-        let kilobits: UInt32 = try number()
-        mirror.limit = kilobits == 0 ? nil : RateLimit(kilobits: kilobits)
-        if format > 1 {
-            let sample: UInt32 = try number()
-            mirror.sample = sample == 0 ? nil : sample
-            mirror.times.idle = try number()
-            mirror.times.active = try number()
-        }
-        return mirror
     }
 }
 

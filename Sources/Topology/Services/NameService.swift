@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// Names that a bridge's machines may ask for, at the address of its router in each of their networks, or at one
@@ -25,59 +26,19 @@ package struct NameService: Sendable, Hashable {
     package static func domain(of tenant: String) -> String { "\(tenant.lowercased()).internal" }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension NameService {
-    /// What may be said of it.
-    package static let fieldNames = ["domain", "forward", "server", "ttl"]
+extension NameService: Record {
+    package static let blank = NameService(domain: "")
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("domain", \.domain, .domain, "The end of all names, up to 128 letters").usually("`TENANT.internal`"),
+        Field("forward", \.resolvers, .list(.address), "Servers for other names; 4 at most").changed(by: .operatorsSet),
+        Field("server", \.servers, .list(.address), "Addresses that answer, one in each network; 4 at most").usually(
+            "the router's"),
+        Field("ttl", \.lifetime, .number(lifetimes), "Seconds that answers may be cached"),
+    ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list: [(name: String, values: [String])] = [("domain", [domain])]
-        if !resolvers.isEmpty { list.append(("forward", resolvers.map(\.description))) }
-        if !servers.isEmpty { list.append(("server", servers.map(\.description))) }
-        if lifetime != 30 { list.append(("ttl", ["\(lifetime)"])) }
-        return list
-    }
-
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])], tenant: String) throws(RuleMistake) {
-        self.init(domain: NameService.domain(of: tenant))
-        for (name, values) in fields {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "domain": domain = try field.one("acme.internal", DHCPSubnet.domain).lowercased()
-            case "forward": resolvers = try field.all("9.9.9.9", { IPAddress($0) })
-            case "server": servers = try field.all("10.0.1.2", { IPAddress($0) })
-            case "ttl": lifetime = try field.one("seconds, up to a day") { UInt32($0) }
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of names",
-                    remedy: "use \(NameService.fieldNames.joined(separator: ", "))")
-            }
-        }
-    }
-}
-
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    /// - Parameter format: that of the bridge.
-    mutating func names(_ service: NameService, format: UInt8) {
-        text(service.domain)
-        list(service.resolvers) { $0.address($1) }
-        number(service.lifetime)
-        if format > 5 { list(service.servers) { $0.address($1) } }
-    }
-}
-
-extension ByteReader {
-    mutating func names(format: UInt8) throws(MalformedBytes) -> NameService {
-        var service = NameService(domain: try text())
-        service.resolvers = try list { reader throws(MalformedBytes) in try reader.address() }
-        service.lifetime = try number()
-        if format > 5 {
-            service.servers = try list { reader throws(MalformedBytes) in try reader.address() }
-        }
-        return service
+    package mutating func finish(_ given: Value, _ scope: Scope) {
+        domain = domain.isEmpty ? NameService.domain(of: scope.tenant) : domain.lowercased()
     }
 }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// How much a port's machine may send and get, and how what it sends is marked.
@@ -49,61 +50,29 @@ package struct RateLimit: Sendable, Hashable {
     }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension PortQuality {
-    /// What may be said of it.
-    package static let fieldNames = ["egress", "egressBurst", "ingress", "ingressBurst", "guarantee", "dscp"]
+extension PortQuality: Record {
+    package static let blank = PortQuality()
+    package static let spelling = Spelling.lists
+    package static let fields: [Field] = [
+        Field("egress", \.egress, .optional(.limit), "The most that the machine may send"),
+        burst("egress", \.egress),
+        Field("ingress", \.ingress, .optional(.limit), "The most that it may get"),
+        burst("ingress", \.ingress),
+        Field("guarantee", \.guarantee, .optional(.rate), "It may send this much to other hosts, whatever others send"),
+        Field("dscp", \.dscp, .optional(.number(0...63)), "Mark of its packets, in tunnels too").usually(
+            "its own; 0 in tunnels"),
+    ]
 
-    /// What is said, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list: [(name: String, values: [String])] = []
-        for (name, limit) in [("egress", egress), ("ingress", ingress)] {
-            guard let limit else { continue }
-            list.append((name, [PortQuality.text(UInt64(limit.kilobits) * 1000, 1000)]))
-            if let burst = limit.burst { list.append((name + "Burst", [PortQuality.text(UInt64(burst), 1024)])) }
+    private static func burst(_ name: String, _ limit: WritableKeyPath<PortQuality, RateLimit?>) -> Field {
+        let bytes = Form<UInt32>.text("128k to 1G") { text in
+            number(text, 1024).flatMap { UInt32(exactly: $0) }.flatMap { RateLimit.bursts.contains($0) ? $0 : nil }
+        } write: {
+            text(UInt64($0), 1024)
         }
-        if let guarantee { list.append(("guarantee", [PortQuality.text(UInt64(guarantee) * 1000, 1000)])) }
-        if let dscp { list.append(("dscp", ["\(dscp)"])) }
-        return list
-    }
-
-    /// Reads what ``fields`` writes.
-    package init(reading fields: [(name: String, values: [String])]) throws(RuleMistake) {
-        self.init()
-        var bursts: [String: UInt32] = [:]
-        for (name, values) in fields {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "egress", "ingress", "guarantee":
-                let bits = try field.one("bits a second, such as 100M", { PortQuality.number($0, 1000) })
-                guard bits % 1000 == 0, let kilobits = UInt32(exactly: bits / 1000) else {
-                    throw RuleMistake(
-                        field: name, reason: "is \(values[0])", remedy: "use whole thousands of bits, up to 400G")
-                }
-                switch name {
-                case "egress": egress = RateLimit(kilobits: kilobits)
-                case "ingress": ingress = RateLimit(kilobits: kilobits)
-                default: guarantee = kilobits
-                }
-            case "egressBurst", "ingressBurst":
-                bursts[name] = try field.one("bytes, such as 2M") {
-                    PortQuality.number($0, 1024).flatMap { UInt32(exactly: $0) }
-                }
-            case "dscp": dscp = try field.one("0 to 63") { UInt8($0).flatMap { $0 < 64 ? $0 : nil } }
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of quality",
-                    remedy: "use \(PortQuality.fieldNames.joined(separator: ", "))")
-            }
-        }
-        for (name, burst) in bursts.sorted(by: { $0.key < $1.key }) {
-            let rate = name.dropLast("Burst".count)
-            guard (rate == "egress" ? egress : ingress) != nil else {
-                throw RuleMistake(
-                    field: name, reason: "is there without a rate", remedy: "say \(rate), or leave it out")
-            }
-            if rate == "egress" { egress?.burst = burst } else { ingress?.burst = burst }
-        }
+        return Field(
+            name + "Burst", Form<UInt32?>.optional(bytes), "Bytes that pass at once after a pause",
+            get: { $0[keyPath: limit]?.burst }, set: { $0[keyPath: limit]?.burst = $1 }
+        ).needs(name).usually("0.1 s of the rate, at least 1M")
     }
 
     fileprivate static func number(_ text: String, _ base: UInt64) -> UInt64? {
@@ -130,6 +99,19 @@ extension PortQuality {
     }
 }
 
+extension Form<RateLimit> {
+    static let limit = text("64k to 400G bits per second, in whole thousands") { text in
+        RateLimit(text: text).flatMap { RateLimit.rates.contains($0.kilobits) ? $0 : nil }
+    } write: {
+        $0.text
+    }
+}
+
+extension Form<UInt32> {
+    /// A rate, kept as kilobits per second.
+    static let rate = Form<RateLimit>.limit.map(read: { $0.kilobits }, write: { RateLimit(kilobits: $0) })
+}
+
 extension RateLimit {
     /// A rate as people write it, such as `100M`; its burst apart.
     package var text: String { PortQuality.text(UInt64(kilobits) * 1000, 1000) }
@@ -139,34 +121,6 @@ extension RateLimit {
         guard let bits = PortQuality.number(text, 1000), bits % 1000 == 0, let kilobits = UInt32(exactly: bits / 1000)
         else { return nil }
         self.init(kilobits: kilobits)
-    }
-}
-
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    mutating func quality(_ quality: PortQuality) {
-        for limit in [quality.egress, quality.ingress] {
-            optional(limit) { out, limit in
-                out.number(limit.kilobits)
-                out.optional(limit.burst) { $0.number($1) }
-            }
-        }
-        optional(quality.dscp) { $0.number($1) }
-    }
-}
-
-extension ByteReader {
-    mutating func quality() throws(MalformedBytes) -> PortQuality {
-        var quality = PortQuality()
-        quality.egress = try limit()
-        quality.ingress = try limit()
-        quality.dscp = try flag() ? try number() : nil
-        return quality
-    }
-
-    private mutating func limit() throws(MalformedBytes) -> RateLimit? {
-        guard try flag() else { return nil }
-        return RateLimit(kilobits: try number(), burst: try flag() ? try number() : nil)
     }
 }
 
@@ -234,9 +188,4 @@ extension Host {
     /// How much of its rate a host may promise, of a hundred: the rest is for all others, and the cluster's own words.
     static let promisable: UInt64 = 90
 
-    /// ``rate`` as people write it.
-    package var rateText: String? { rate.map { RateLimit(kilobits: $0).text } }
-
-    /// Reads ``rateText``; `nil` when it is none.
-    package static func rate(reading text: String) -> UInt32? { RateLimit(text: text)?.kilobits }
 }

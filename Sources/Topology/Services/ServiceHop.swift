@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Wire
 
 /// A machine that traffic of a port goes through on its way: a firewall or a detector of intrusions that is put in line. What
@@ -46,87 +47,37 @@ package struct ServiceHop: Sendable, Hashable {
     package var ports: [PortPath] { near == far ? [near] : [near, far] }
 }
 
-/// As people write and read it, the same in manifests, JSON and tables.
-extension ServiceHop {
-    /// What may be said of it besides `match`.
-    package static let fieldNames = ["through", "vlan", "direction", "fail"]
+extension ServiceHop: Record {
+    package static let blank = ServiceHop(Port.blank.path)
+    package static let spelling = Spelling("PortService", manifest: .lists)
+    package static let fields: [Field] = [
+        Field(
+            "through", Form<[PortPath]>.list(.port),
+            "The service's port, or two: the machine's side, then the network's",
+            get: \.ports, set: { ($0.near, $0.far) = ($1.first ?? $0.near, $1.last ?? $0.far) }
+        ).required(),
+        Field("vlan", \.vlan, .number(1...4094), "Tag of the frames on their way there and back").usually(""),
+        Field("direction", \.direction, .choice, "`in`: what the machine sends. `out`: what it gets").always(in: .api),
+        Field(
+            "fail", \.isOpen, .words([("open", true), ("closed", false)]),
+            "While it is down, packets bypass it or are dropped"
+        ).always(in: .api),
+        Field("match", \.conditions, .records(), "One has to hold; 64 at most, without `state` and `direction`")
+            .usually("all packets"),
+    ]
 
-    /// What is said but conditions, field by field.
-    package var fields: [(name: String, values: [String])] {
-        var list = [(name: "through", values: ports.map(\.description))]
-        if vlan != 0 { list.append(("vlan", ["\(vlan)"])) }
-        if direction != .both { list.append(("direction", [direction.rawValue])) }
-        if isOpen { list.append(("fail", ["open"])) }
-        return list
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        guard let count = given["through"]?.items.count, !(1...2).contains(count) else { return }
+        throw Mistake(
+            "through names \(count) ports",
+            "name the service's port, or the one on the machine's side and the one on the network's", at: "through")
     }
 
-    /// What it is, in words.
-    package var text: String {
-        fields.map { "\($0.name) \($0.values.joined(separator: " and "))" }.joined(separator: ", ")
-            + conditions.map {
-                " match \($0.fields.map { "\($0.name) \($0.values.joined(separator: ", "))" }.joined(separator: "; "))"
-            }
-            .joined(separator: " or")
-    }
-
-    /// Reads what ``fields`` writes; ports without a tenant are of `tenant`.
-    package init(reading fields: [(name: String, values: [String])], tenant: String) throws(RuleMistake) {
-        guard let through = fields.first(where: { $0.name == "through" }) else {
-            throw RuleMistake(
-                field: "through", reason: "is missing",
-                remedy: "write through: bridge/port, or both ports of the service")
-        }
-        let ports = try FieldValues(name: "through", values: through.values).all("bridge/port, or two of them") {
-            PortPath($0) ?? PortPath("\(tenant)/\($0)")
-        }
-        guard let first = ports.first, ports.count <= 2 else {
-            throw RuleMistake(
-                field: "through", reason: "names \(ports.count) ports",
-                remedy: "name the service's port, or the one on the machine's side and the one on the network's")
-        }
-        self.init(first)
-        far = ports.last ?? first
-        for (name, values) in fields where name != "through" {
-            let field = FieldValues(name: name, values: values)
-            switch name {
-            case "vlan":
-                vlan = try field.one("1 to 4094") { UInt16($0).flatMap { (1...4094).contains($0) ? $0 : nil } }
-            case "direction": direction = try field.one("in, out or both", Mirror.Direction.init(rawValue:))
-            case "fail": isOpen = try field.one("open or closed") { ["open": true, "closed": false][$0] }
-            default:
-                throw RuleMistake(
-                    field: name, reason: "is not known of services",
-                    remedy: "use \((ServiceHop.fieldNames + ["match"]).joined(separator: ", "))")
-            }
-        }
-    }
-}
-
-/// As bytes; see `ObjectCodec.swift` for what holds for all objects.
-extension ByteWriter {
-    mutating func services(_ services: [ServiceHop]) {
-        list(services) { out, hop in
-            out.path(hop.near)
-            out.path(hop.far)
-            out.number(hop.vlan)
-            out.direction(hop.direction)
-            out.list(hop.conditions) { $0.condition($1) }
-            out.flag(hop.isOpen)
-        }
-    }
-}
-
-extension ByteReader {
-    mutating func services() throws(MalformedBytes) -> [ServiceHop] {
-        try list { reader throws(MalformedBytes) in
-            var hop = ServiceHop(try reader.portPath())
-            hop.far = try reader.portPath()
-            hop.vlan = try reader.number()
-            hop.direction = try reader.direction()
-            hop.conditions = try reader.list { reader throws(MalformedBytes) in try reader.condition() }
-            hop.isOpen = try reader.flag()
-            return hop
-        }
+    var text: String {
+        var own = value(.manifest)
+        own["match"] = nil
+        return own.words(items: " and ", members: ", ")
+            + conditions.map { " match \($0.value(.manifest).words())" }.joined(separator: " or")
     }
 }
 

@@ -1,8 +1,9 @@
-// SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Consensus
 import Linux
 import Store
+// SPDX-License-Identifier: Apache-2.0
+import TestSupport
 import Topology
 import Wire
 

@@ -1,4 +1,3 @@
-// SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Consensus
 import Glibc
@@ -7,6 +6,8 @@ import NIOCore
 import Store
 import Synchronization
 import TLS
+// SPDX-License-Identifier: Apache-2.0
+import TestSupport
 import Topology
 import Wire
 

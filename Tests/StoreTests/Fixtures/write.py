@@ -19,7 +19,6 @@ import concurrent.futures
 import json
 import os
 import pathlib
-import re
 import shutil
 import signal
 import sqlite3
@@ -36,7 +35,7 @@ from released import isolate, rows_known, start  # noqa: E402
 
 # Nodes do not start with an expired certificate: this one holds until its authority ends, ten years after the files were written.
 TEN_YEARS = str(3650 * 86400)
-# Formats by kind of object, see Sources/Topology/ObjectFormats.swift. The number of a kind is its code in the database.
+# Formats by kind of object, see Sources/Topology/Frozen. The number of a kind is its code in the database.
 FORMATS = {
     1: ("bridge", {1, 2, 3, 4, 5, 6}), 2: ("router", {1, 2, 3, 4, 5, 13}), 3: ("port", {1, 2, 3, 5, 7, 8, 9, 10, 11, 12}),
     4: ("host", {1, 2}), 5: ("zone", {1}), 6: ("chain", {1}), 7: ("port group", {1, 4}), 8: ("address group", {1}),
@@ -55,8 +54,8 @@ CONDITION_VALUES = {
     "fragment": {"any", "unfragmented", "header", "nonheader"}, "state": {"new", "established", "related", "invalid"},
     "direction": {"forward", "return"}}
 ACTIONS = {"accept", "drop", "reject", "return", "continue", "log", "jump", "dnat", "snat", "masquerade"}
-# Described by the API, and in none of its answers: a default, and a field that is read as another one.
-UNSAID = {"ports.daemon: bird", "ports.peers.defaultOnly"}
+# Described by the API, and in none of its answers: a default.
+UNSAID = {"ports.daemon: bird"}
 # Lists of the API that are not about stored data.
 NOT_STORED = ("/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export")
 # Joins a group of each family and stays in it.
@@ -292,15 +291,9 @@ def check_fields(api, directory):
         if not values:
             return missing.append(place)
         if "items" in schema:
-            look({"description": schema.get("description", ""), **schema["items"]}, [item for value in values for item in value], place)
+            look(schema["items"], [item for value in values for item in value], place)
         for name, property in schema.get("properties", {}).items():
             look(property, [value[name] for value in values if value.get(name) is not None], f"{place}.{name}")
-        if "additionalProperties" in schema:
-            # Fields of manifests are listed in the description.
-            names = re.search(r": ([^:.]*)\.", schema.get("description", ""))
-            missing.extend(
-                f"{place}.{name}" for name in (names[1].split(", ") if names else [])
-                if re.fullmatch(r"\w+", name) and not any(name in value for value in values))
         if schema.get("type") == "boolean" and len(set(values)) < 2:
             missing.append(f"{place}: {not values[0]}")
         missing.extend(f"{place}: {value}" for value in schema.get("enum", []) if value not in values)

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Manifest
+import Store
+import Topology
+
+/// Objects of the topology in requests and answers, and the caller's rights to them.
+extension Call {
+    /// Runs `body`, and throws the mistakes that it reports.
+    func reading<T>(_ body: (Reading) -> T) throws(APIError) -> T {
+        let reading = Reading(.api)
+        let result = body(reading)
+        if reading.mistakes.isEmpty { return result }
+        throw APIError(
+            .invalid,
+            reading.mistakes.prefix(ManifestLimits.mistakes).map { Problem($0.object, $0.reason, remedy: $0.remedy) })
+    }
+
+    /// Reads an object that is to replace the current one, and checks that the caller may do so.
+    func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
+        try mayWrite(key.tenant)
+        var object = try reading {
+            TopologyObject(key, from: value, $0, in: topology, besides: ["name", "created", "revision"])
+        }
+        object.keepRecords(of: topology[key], isMoving: try flag("moves"))
+        try mayPut(object, topology)
+        return object
+    }
+
+    /// Checks that a tenant changes nothing that is reserved for operators.
+    func mayPut(_ object: TopologyObject, _ topology: Topology) throws(APIError) {
+        guard case .tenant? = caller.role, let change = object.reservedChange(from: topology[object.key]) else {
+            return
+        }
+        throw .init(
+            403, "forbidden", "Permission denied",
+            "\(caller.name) may not change \(change) of \(object.key): that is the operator's, leave it as it is")
+    }
+
+    /// The operations that delete an object. Checks the caller's rights: the far ends of links may belong to others.
+    func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction.Operation] {
+        for key in [key] + (cascade ? topology.cascade(of: key) : []) { try mayWrite(key.tenant) }
+        let monitors = cascade && key.kind.layout == .devices ? [] : topology.monitors(on: key)
+        return monitors.map { .delete($0, cascade: false) } + [.delete(key, cascade: cascade)]
+    }
+}
+
+extension Caller {
+    var seesSecrets: Bool { role != .viewer }
+
+    /// An object as this caller sees it.
+    func json(_ object: TopologyObject, _ version: ClusterState.Version?) -> Value {
+        var members = object.value(Style(.api, hidesSecrets: !seesSecrets)).members
+        members.append(.init("name", .string(object.key.name)))
+        if let version {
+            members += [
+                .init("created", .integer(Int(version.created))), .init("revision", .integer(Int(version.modified))),
+            ]
+        }
+        return Value(.object(members))
+    }
+}

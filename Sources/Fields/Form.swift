@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// The way that values of one type are written: it reads and checks them, writes them, and describes them.
+package struct Form<T>: @unchecked Sendable {  // The closures capture only constants.
+    /// The accepted values in words, for remedies and the manual.
+    package var syntax: String
+    package var schema: Schema
+    /// The keys inside, if the values are records.
+    package var keys: [Key] = []
+    /// Returns `nil` after reporting a mistake.
+    package var read: (Value, Scope) -> T?
+    package var write: (T, Style) -> Value
+
+    package init(
+        _ syntax: String, _ schema: Schema, keys: [Key] = [], read: @escaping (Value, Scope) -> T?,
+        write: @escaping (T, Style) -> Value
+    ) {
+        (self.syntax, self.schema, self.keys, self.read, self.write) = (syntax, schema, keys, read, write)
+    }
+
+    /// A single value. `parse` returns `nil` for the usual message, or throws a better ``Mistake``.
+    package static func scalar(
+        _ syntax: String, _ schema: Schema = .string(), parse: @escaping (String, Scope) throws -> T?,
+        write: @escaping (T, Style) -> Value
+    ) -> Form {
+        func read(_ value: Value, _ scope: Scope) -> T? {
+            guard let text = value.text else {
+                scope.mistake(value, "\(scope.key) must be one value", "use \(syntax)")
+                return nil
+            }
+            var mistake: Mistake?
+            do { if let parsed = try parse(text, scope) { return parsed } } catch { mistake = error as? Mistake }
+            let reason = mistake.map { "\"\(text)\" \($0.reason)" } ?? "is \"\(text)\""
+            scope.mistake(value, "\(scope.key) \(reason)", mistake?.remedy ?? "use \(syntax)")
+            return nil
+        }
+        return Form(syntax, schema, read: read, write: write)
+    }
+
+    /// A single value that is written as text.
+    package static func text(
+        _ syntax: String, _ schema: Schema = .string(), parse: @escaping (String) throws -> T?,
+        write: @escaping (T) -> String
+    ) -> Form {
+        scalar(syntax, schema, parse: { text, _ in try parse(text) }, write: { value, _ in .string(write(value)) })
+    }
+
+    /// A single value that is written as its description.
+    package static func described(
+        _ syntax: String, _ schema: Schema = .string(), parse: @escaping (String) throws -> T?
+    ) -> Form
+    where T: CustomStringConvertible {
+        text(syntax, schema, parse: parse) { $0.description }
+    }
+
+    package static func number(_ range: ClosedRange<T>) -> Form where T: FixedWidthInteger {
+        scalar(
+            "\(range.lowerBound) to \(range.upperBound)", .integer(Int(range.lowerBound)...Int(range.upperBound)),
+            parse: { text, _ in T(text).flatMap { range.contains($0) ? $0 : nil } },
+            write: { number, _ in .integer(Int(number)) })
+    }
+
+    /// One of two or more words.
+    package static func words(_ words: [(String, T)]) -> Form where T: Equatable {
+        let names = words.map { $0.0 }
+        return text(
+            names.dropLast().joined(separator: ", ") + " or \(names.last ?? "")", .string(values: names),
+            parse: { text in words.first { $0.0 == text }?.1 },
+            write: { value in words.first { $0.1 == value }?.0 ?? "" })
+    }
+
+    /// The same form for another type.
+    package func map<U>(read convert: @escaping (T) -> U, write back: @escaping (U) -> T) -> Form<U> {
+        Form<U>(syntax, schema, keys: keys, read: { read($0, $1).map(convert) }, write: { write(back($0), $1) })
+    }
+
+    /// The same form with another description.
+    package func showing(_ syntax: String? = nil, schema: Schema? = nil) -> Form {
+        Form(syntax ?? self.syntax, schema ?? self.schema, keys: keys, read: read, write: write)
+    }
+
+    /// Also accepts a word that stands for a special value.
+    package func or(_ word: String, _ special: T) -> Form where T: Equatable {
+        Form(
+            "\(syntax), or \(word)", schema, read: { $0.text == word ? special : read($0, $1) },
+            write: { $0 == special ? .string(word) : write($0, $1) })
+    }
+
+    /// Refuses the values for which `isWrong` holds.
+    package func refusing(_ reason: String, _ remedy: String, if isWrong: @escaping (Value) -> Bool) -> Form {
+        var form = self
+        form.read = { value, scope in
+            guard isWrong(value) else { return read(value, scope) }
+            scope.mistake(value, "\(scope.key) \(reason)", remedy)
+            return nil
+        }
+        return form
+    }
+
+    package var nonEmpty: Form { refusing("is empty", "name at least one value") { $0.items.isEmpty } }
+
+    /// Refuses a missing value, as left by lines that are commented out, where that would open a machine to everybody.
+    package func protecting(unless explicit: String) -> Form {
+        refusing("is empty, which would let everything pass", "fill it in, or write \(explicit) if that is meant") {
+            $0.isNull
+        }
+    }
+}
+
+/// Options for writing values.
+package struct Style: Sendable {
+    package let dialect: Dialect
+    package let hidesSecrets: Bool
+    package static let manifest = Style(.manifest)
+    package static let api = Style(.api)
+
+    package init(_ dialect: Dialect, hidesSecrets: Bool = false) {
+        (self.dialect, self.hidesSecrets) = (dialect, hidesSecrets)
+    }
+}
+
+extension Form where T: CaseIterable & RawRepresentable<String> & Equatable {
+    /// A case of an enum.
+    package static var choice: Form { words(T.allCases.map { ($0.rawValue, $0) }) }
+}
+
+extension Form<Bool> {
+    package static let flag = scalar(
+        "true or false", .boolean,
+        parse: { text, _ in
+            ["true", "yes", "on", "up"].contains(text)
+                ? true : ["false", "no", "off", "down"].contains(text) ? false : nil
+        }, write: { flag, _ in .boolean(flag) })
+}
+
+extension Form<String> {
+    package static let string = checked("text") { _ in true }
+    package static let name = checked("a name", isValidName).showing(schema: .name(1))
+
+    package static func checked(_ syntax: String, _ isValid: @escaping (String) -> Bool) -> Form {
+        described(syntax) { isValid($0) ? $0 : nil }
+    }
+}

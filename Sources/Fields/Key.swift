@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Everything about a field that doesn't depend on its Swift type. Schemas, rights, formats and the manual come from it.
+package struct Key: Sendable {
+    /// The roles that may change a field.
+    package enum Access: Sendable {
+        case tenants
+        case operators
+        /// Only operators set it; tenants may remove it.
+        case operatorsSet
+    }
+
+    package var name: String
+    package var apiName: String
+    package var help: String
+    package var syntax: String
+    package var schema: Schema
+    /// The keys of nested records.
+    package var inner: [Key]
+    /// The default in words.
+    package var usual: String
+    package var dialects = Dialect.allCases
+    package var requiredIn: [Dialect] = []
+    /// Whether manifests have the inner keys in place of this one.
+    package var isInline = false
+    package var access = Access.tenants
+    /// The first command format that can store the field. 0: the frozen layout of its kind has it.
+    package var since: UInt8 = 0
+    /// The kind of the tenant's objects that the field names. They must exist.
+    package var referent: String?
+    /// Whether `apply` refuses the key without a value if that would remove items.
+    package var keepsItems = false
+
+    package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }
+
+    /// The newest format of this field and those inside it.
+    package var newestFormat: UInt8 { inner.reduce(since) { max($0, $1.newestFormat) } }
+}
+
+extension [Key] {
+    /// The keys that a record has in a dialect.
+    package func written(in dialect: Dialect) -> [Key] {
+        filter { $0.dialects.contains(dialect) }.flatMap { $0.isInline && dialect == .manifest ? $0.inner : [$0] }
+    }
+
+    package var properties: [Schema.Property] {
+        written(in: .api).map { key in
+            let inner =
+                key.inner.isEmpty ? "" : " Keys: \(key.inner.written(in: .api).map(\.apiName).joined(separator: ", "))."
+            let usual = key.usual.isEmpty || key.requiredIn.contains(.api) ? "" : " Default: \(key.usual)."
+            return .init(
+                key.apiName, key.schema, required: key.requiredIn.contains(.api), "\(key.help).\(usual)\(inner)")
+        }
+    }
+
+    /// The oldest command format that can store a record, given as JSON.
+    package func format(of record: Value) -> UInt8 {
+        reduce(0) { format, key in
+            guard let value = record[key.apiName] else { return format }
+            return value.items.reduce(Swift.max(format, key.since)) { Swift.max($0, key.inner.format(of: $1)) }
+        }
+    }
+
+    /// The name of a field that differs between records, given as JSON, although tenants may not change it.
+    package func reservedChange(from old: [Value], to new: [Value]) -> String? {
+        for key in written(in: .api) {
+            let (before, after) = (old.compactMap { $0[key.apiName] }, new.compactMap { $0[key.apiName] })
+            if before == after { continue }
+            if key.access == .operators || key.access == .operatorsSet && !after.isEmpty { return key.name }
+            if let inner = key.inner.reservedChange(from: before.flatMap(\.items), to: after.flatMap(\.items)) {
+                return "\(key.name) \(inner)"
+            }
+        }
+        return nil
+    }
+}

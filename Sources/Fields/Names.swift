@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Whether a text can name a tenant, device, port or host: 1 to 63 letters, digits, `-`, `_` or `.`, beginning with a
+/// letter or digit. Such names pass through paths, labels and file names without quoting.
+package func isValidName(_ text: some StringProtocol) -> Bool {
+    let bytes = text.utf8
+    guard (1...63).contains(bytes.count), let first = bytes.first, isAlphanumeric(first) else { return false }
+    return bytes.allSatisfy {
+        isAlphanumeric($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".")
+    }
+}
+
+private func isAlphanumeric(_ byte: UInt8) -> Bool {
+    (48...57).contains(byte) || (65...90).contains(byte) || (97...122).contains(byte)
+}
+
+/// The remedy for an unknown name: the nearest known one, or all of them.
+package func suggestion(_ name: String, _ known: [String]) -> String {
+    // A device may be named without its tenant.
+    func score(_ candidate: String) -> Int {
+        min(distance(name, candidate), distance(name, candidate.split(separator: "/").last.map(String.init) ?? ""))
+    }
+    if let near = known.min(by: { score($0) < score($1) }), score(near) <= 2 { return "did you mean \(near)?" }
+    return "known here: " + known.joined(separator: ", ")
+}
+
+private func distance(_ a: String, _ b: String) -> Int {
+    let a = Array(a.utf8.prefix(64))
+    let b = Array(b.utf8)
+    var row = Array(0...b.count)
+    for i in 0..<a.count {
+        var previous = row[0]
+        row[0] = i + 1
+        for j in 0..<b.count {
+            let cost = min(row[j + 1] + 1, row[j] + 1, previous + (a[i] == b[j] ? 0 : 1))
+            previous = row[j + 1]
+            row[j + 1] = cost
+        }
+    }
+    return row[b.count]
+}

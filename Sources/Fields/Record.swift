@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// A type that declares its fields. Reading, writing, schemas, plans, rights and the manual follow from the declaration.
+package protocol Record: Sendable, Equatable {
+    typealias Field = RecordField<Self>
+
+    /// The record with all defaults. Required fields may have any value.
+    static var blank: Self { get }
+    /// The fields, in the order in which they are read and written.
+    static var fields: [Field] { get }
+    static var spelling: Spelling { get }
+    /// Words that tell the record from others of its list in messages, if it has no `id`.
+    var caption: String? { get }
+    /// Combines fields that depend on each other, after all were read from `given` without a mistake.
+    mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake)
+}
+
+extension Record {
+    package static var spelling: Spelling { Spelling() }
+    package var caption: String? { nil }
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {}
+
+    /// Reads the fields that a value has. Returns `false` after reporting mistakes.
+    ///
+    /// - Parameter others: further keys, which the caller reads.
+    @discardableResult
+    package mutating func read(
+        _ value: Value, _ scope: Scope, fields: [Field] = Self.fields, besides others: [String] = []
+    ) -> Bool {
+        let (reading, before) = (scope.reading, scope.reading.mistakes.count)
+        let dialect = reading.dialect
+        let given = dialect == .manifest ? Self.spelling.expand(value) : value
+        let own = fields.filter { $0.key.dialects.contains(dialect) && (dialect == .api || $0.applies(self)) }
+        var known: [String] = []
+        for field in own {
+            if field.key.isInline, dialect == .manifest {
+                known += field.key.inner.map(\.name)
+            } else {
+                known.append(field.key.name(in: dialect))
+            }
+        }
+        _ = reading.members(given, scope.object, known: known + others)
+        guard given.isObject || given.isNull else { return false }
+        for field in own { field.read(given, into: &self, scope) }
+        guard reading.mistakes.count == before else { return false }
+        do { try finish(given, scope) } catch { scope.report(error, in: given) }
+        return reading.mistakes.count == before
+    }
+
+    /// The record as manifests or the API have it.
+    package func value(_ style: Style, _ spelling: Spelling = Self.spelling, fields: [Field] = Self.fields) -> Value {
+        let dialect = style.dialect
+        var members: [Value.Member] = []
+        for field in fields where field.key.dialects.contains(dialect) && field.isWritten(self, dialect) {
+            let value = field.write(self, style)
+            if dialect == .manifest, field.key.name == spelling.body { return value }
+            if dialect == .manifest, field.key.isInline {
+                members += value.members
+            } else {
+                members.append(.init(field.key.name(in: dialect), spelling.shape(value, dialect)))
+            }
+        }
+        return Value(.object(members))
+    }
+
+    /// The record on one line, without the key that names it.
+    package func words(without key: String) -> String {
+        var value = value(.manifest)
+        value[key] = nil
+        return value.words()
+    }
+
+    private static var plannedFields: some Sequence<Field> {
+        fields.lazy.filter { $0.key.dialects.contains(.manifest) }
+    }
+
+    /// The settings of a new record, in words.
+    package var summary: [String] {
+        Self.plannedFields.filter { $0.isSummarized && ($0.isSet(self) || $0.isWritten(self, .manifest)) }
+            .flatMap { $0.lines(self) }.filter { !$0.text.isEmpty }.map { "\($0.label) \($0.text)" }
+    }
+
+    /// The differences from an older record in words, as in `mtu: 1500 -> 9000`.
+    package func changes(from old: Self) -> [String] {
+        let (before, after) = (
+            Self.plannedFields.flatMap { $0.lines(old) }, Self.plannedFields.flatMap { $0.lines(self) }
+        )
+        let (texts, labels) = (
+            Dictionary(before.map { ($0.label, $0.text) }) { first, _ in first }, Set(after.map { $0.label })
+        )
+        func change(_ label: String, _ was: String?, _ now: String?) -> String? {
+            // An item with only defaults has no words.
+            func show(_ text: String?) -> String {
+                text == "" && (was == nil || now == nil) ? "defaults" : text == "" ? "none" : text ?? "none"
+            }
+            return was == now ? nil : "\(label): \(show(was)) -> \(show(now))"
+        }
+        return after.compactMap { change($0.label, texts[$0.label], $0.text) }
+            + before.filter { !labels.contains($0.label) }.compactMap { change($0.label, $0.text, nil) }
+    }
+
+    /// The labels of the record's lines in plans, in order.
+    package var labels: [String] { Self.plannedFields.flatMap { $0.lines(self) }.map { $0.label } }
+}
+
+/// The shape of a record as a whole. New records need only the default; the others keep released output as it is.
+package struct Spelling: Sendable {
+    /// The way that values of fields are written. Reading a manifest accepts all of them.
+    package enum Values: Sendable {
+        /// `{ port: 80 }`
+        case typed
+        /// `{ port: "80" }`, with a list only for several values.
+        case texts
+        /// `{ port: ["80"] }`
+        case lists
+    }
+
+    var name: String?
+    var manifest: Values
+    var api: Values
+    var short: String?
+    var body: String?
+
+    package static let lists = Spelling(manifest: .lists, api: .lists)
+
+    /// - Parameters:
+    ///   - name: the name of the schema in the OpenAPI document.
+    ///   - short: the field that a single value in place of the record stands for.
+    ///   - body: the only field; manifests have its value in place of the record.
+    package init(
+        _ name: String? = nil, manifest: Values = .typed, api: Values = .typed, short: String? = nil,
+        body: String? = nil
+    ) {
+        (self.name, self.manifest, self.api, self.short, self.body) = (name, manifest, api, short, body)
+    }
+
+    func schema(_ keys: [Key]) -> Schema {
+        api == .lists ? .map(.array(.string())) : name.map { .named($0, keys.properties) } ?? .object(keys.properties)
+    }
+
+    func expand(_ value: Value) -> Value {
+        guard let key = body ?? (value.isObject ? nil : short) else { return value }
+        return Value(.object([.init(key, value)]), at: value.position)
+    }
+
+    func shape(_ value: Value, _ dialect: Dialect) -> Value {
+        let values = dialect == .api ? api : manifest
+        if values == .typed { return value }
+        let items = value.items.map { $0.text.map(Value.string) ?? $0 }
+        return values == .texts && items.count == 1 ? items[0] : .array(items)
+    }
+}

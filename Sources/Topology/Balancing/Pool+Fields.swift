@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// Pools and virtual addresses as people write and read them, the same in manifests, JSON and tables.
+extension PoolMember: CustomStringConvertible {
+    /// As in `10.0.1.11 port 8080 weight 2 drain`.
+    package var description: String {
+        var words = [name]
+        if weight != 1 { words.append("weight \(weight)") }
+        if state != .up { words.append(state.rawValue) }
+        return words.joined(separator: " ")
+    }
+
+    /// What tells it from the other members of its pool, as in `10.0.1.11 port 8080`.
+    package var name: String { port.map { "\(address) port \($0)" } ?? "\(address)" }
+
+}
+
+extension VirtualAddress: CustomStringConvertible {
+    /// As in `203.0.113.10 tcp 80 443 pool web`.
+    package var description: String {
+        "\(address) \(IPProtocol.name(of: ipProtocol)) "
+            + ports.sorted().map(\.description).joined(separator: " ") + " pool \(pool)"
+    }
+
+}
+
+extension Pool: TenantObject {
+    package static let kind = ObjectKind(Self.self, code: 11, "pool", table: .init(\.pools))
+    package static let columns = [Column("algorithm"), Column("persistence"), Column(counting: "members")]
+    package static let fields: [Field] = [
+        Field("algorithm", \.algorithm, .choice, "Choice of a member for a new connection").always(),
+        Field(
+            "persistence", \.persistence, .optional(.number(1...longestPersistence)),
+            "Seconds that a client returns to its member"
+        )
+        .planned { [("persistence", $0.persistence.map { "\($0) s" } ?? "")] },
+        Field("monitor", \.monitor, .optional(.record()), "Health checks").planned {
+            [("monitor", $0.monitor?.description ?? "")]
+        },
+        Field("members", \.members, .records(), "The servers; 1024 at most").always(in: .api).keepingItems()
+            .labeled("member").planned { $0.members.map { ("member \($0.name)", "weight \($0.weight) \($0.state)") } },
+    ]
+
+    package static func details(of pool: Value) -> (columns: [Column], rows: [Value])? {
+        (
+            [Column("address", title: "MEMBER"), Column("port"), Column("weight"), Column("state")],
+            pool["members"]?.items ?? []
+        )
+    }
+
+    package mutating func finish(_ given: Value, _ scope: Scope) {
+        guard scope.reading.dialect == .manifest else { return }
+        for (member, item) in zip(members, given["members"]?.items ?? []) where item["state"] != nil {
+            appliedStates[member.name] = member.state
+        }
+    }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
+}
+
+extension PoolMember: Record {
+    package static let blank = PoolMember(.blank)
+    package static let spelling = Spelling("PoolMember", short: "address")
+    package static let fields: [Field] = [
+        Field("address", \.address, .address, "The server's address").required(),
+        Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used"),
+        Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
+        Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
+    ]
+
+    package var caption: String? { name }
+}
+
+extension VirtualAddress: Record {
+    package static let blank = VirtualAddress(id: "", .blank, ports: [], pool: "")
+    package static let spelling = Spelling("VirtualAddress")
+    package static let fields: [Field] = [
+        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
+        Field("address", \.address, .address, "Address that clients use").required(),
+        Field("protocol", \.ipProtocol, protocols, "IP protocol").always(),
+        Field("port", \.ports, .set(.portRange).nonEmpty, "Their ports; 64 ranges at most").inAPI("ports").required(),
+        Field("pool", \.pool, .name, "Pool of the tenant").required(),
+    ]
+
+    private static let protocols = Form.ipProtocol.showing(
+        "tcp, udp or sctp", schema: .string(values: ["tcp", "udp", "sctp"]))
+}

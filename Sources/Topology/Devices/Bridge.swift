@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// A virtual layer 2 switch.
+package struct Bridge: Sendable, Equatable {
+    package var path: DevicePath
+    /// Administrative state: a disabled bridge drops everything.
+    package var isEnabled = true
+    /// The networks that live on it; a hint for people and for address services.
+    package var subnets: [Prefix] = []
+    /// The tunnel key under which a flooded frame travels once to each host with ports of this bridge; 24 bits.
+    package var floodKey: UInt32 = 0
+    /// What filters frames as they come into the bridge and as they leave it.
+    package var filters = Filters()
+    /// Addresses that it gives to machines, by network.
+    package var dhcp: [DHCPSubnet] = []
+    /// IPv6 networks that it tells machines of.
+    package var advertised: [AdvertisedPrefix] = []
+    /// Names that it answers for; `nil`: none.
+    package var names: NameService?
+    /// Whether what is sent to groups goes to those who joined them; `nil`: to all.
+    package var multicast: MulticastService?
+
+    /// A bridge without networks.
+    package init(path: DevicePath) { self.path = path }
+}
+
+extension Bridge: TenantObject {
+    package static let kind = ObjectKind(
+        Self.self, code: 1, "bridge", layout: .devices, rank: 3, table: .init(\.bridges, by: \.path))
+    package static let columns = [Column("enabled"), Column("subnets")]
+    package static let fields: [Field] = [
+        Field("enabled", \.isEnabled, .flag, "A disabled bridge drops everything").always(in: .api),
+        Field("subnet", \.subnets, .list(.network), "Networks on the bridge: defaults for routers, DHCP, RA and DNS")
+            .inAPI("subnets").always(in: .api),
+        Field("inbound", \.filters.inbound, .optional(.name), "Chain for frames that enter").naming("chain"),
+        Field("outbound", \.filters.outbound, .optional(.name), "Chain for frames that leave").naming("chain"),
+        Field("dhcp", \.dhcp, .records().switched(off: []), "Networks in which machines get addresses")
+            .planned { $0.dhcp.map { ("dhcp \($0.subnet)", $0.words(without: "subnet")) } },
+        Field("ra", \.advertised, .records().switched(off: [], on: AdvertisedPrefix.all), "IPv6 router advertisements")
+            .planned { $0.advertised.map { ("ra \($0.prefix)", $0.words(without: "prefix")) } },
+        Field("dns", \.names, .optional(.record()).switched(off: nil), "Names of machines"),
+        Field("multicast", \.multicast, .optional(.record()).switched(off: nil), "Multicast to members only"),
+        Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
+            .always(),
+    ]
+
+    package var assignedKey: UInt32? {
+        get { floodKey }
+        set { floodKey = newValue ?? 0 }
+    }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) {
+        topology.checkDHCP(of: self, &found)
+        topology.checkAdvertised(of: self, &found)
+        if let names { topology.check(names, of: self, &found) }
+    }
+}

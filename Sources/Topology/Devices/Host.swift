@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// A machine that runs a node.
+package struct Host: Sendable, Equatable {
+    package var name: String
+    /// Its tunnel address in each zone that it is in.
+    package var tunnelAddresses: [String: IPAddress] = [:]
+    /// What its interface to other hosts sends, bits a second in thousands, where it is to keep promises to machines
+    /// (``PortQuality/guarantee``): it sends no more, so that what waits waits here; `nil`: whatever it can.
+    package var rate: UInt32?
+
+    /// A host in no zone.
+    package init(name: String) { self.name = name }
+}
+
+extension Host: OperatorObject {
+    package static let kind = ObjectKind(Self.self, code: 4, "host", .plain, rank: 2, table: .init(\.hosts, by: \.name))
+    package static let columns = [Column("tunnelAddresses", title: "TUNNEL ADDRESSES"), Column("rate")]
+    package static let fields: [Field] = [
+        Field("zones", \.tunnelAddresses, .dictionary(.name, address), "Tunnel address in each zone")
+            .inAPI("tunnelAddresses").written { $1 == .api || !$0.hasOnlyDefaultZone }
+            .planned { [("address", $0.value(.api)["tunnelAddresses"]?.words(members: ", ") ?? "")] },
+        Field("address", \.tunnelAddresses["default"], .optional(address), "Tunnel address in the zone `default`")
+            .only(in: .manifest).written { host, _ in host.hasOnlyDefaultZone }.unplanned(),
+        Field("rate", \.rate, .optional(.rate), "Speed of its interface to other hosts; guarantees need it"),
+    ]
+
+    private static let address = Form<IPAddress>.described("an IPv4 address") { IPv4Address($0).map { IPAddress($0) } }
+    private var hasOnlyDefaultZone: Bool { Array(tunnelAddresses.keys) == ["default"] }
+
+    /// A manifest needn't repeat the addresses that a host joined with.
+    package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
+        guard dialect == .manifest, given["address"] == nil, given["zones"] == nil else { return }
+        tunnelAddresses = topology.hosts[name]?.tunnelAddresses ?? [:]
+    }
+}
+
+extension Topology {
+    /// The host of a name, new if there is none, with an address for tunnels in the zone `default`.
+    package func host(_ name: String, at tunnelAddress: String?) -> Host {
+        var host = hosts[name] ?? Host(name: name)
+        if let address = tunnelAddress.flatMap({ IPAddress($0) }) { host.tunnelAddresses["default"] = address }
+        return host
+    }
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+extension Port: ObjectType {
+    package static let kind = ObjectKind(Self.self, code: 3, "port", .ofDevice, rank: 5, table: .ports)
+    package static let columns = [
+        Column("enabled"), Column("addresses"),
+        Column(title: "WHERE") { port in
+            ["host", "interface", "peer"].compactMap { port[$0]?.text }.joined(separator: " ")
+        },
+        Column("tunnelKey", title: "KEY"),
+    ]
+    package static let fields: [Field] = [
+        Field("kind", .choice, "Kind of its device", get: \.kind).only(in: .api).always().usually(""),
+        Field("enabled", \.isEnabled, .flag, "A disabled port drops everything").always(in: .api),
+        Field("mac", \.mac, .mac, "MAC of the machine, or of the router's port").usually(
+            "learned; generated for routers"
+        )
+        .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }.unsummarized(),
+        Field("macSource", .choice, "Source of `mac`, which is read only if it is configured", get: \.macOrigin)
+            .only(in: .api).usually("configured").written { port, _ in port.isOfBridge && port.peer == nil },
+        Field("address", \.addresses, .list(.interfaceAddress), "Of the machine or the router's port; 64 at most")
+            .inAPI("addresses").always(in: .api),
+        Field("vlan", \.vlan.accessVLAN, .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network")
+            .only(if: \.isOfBridge).planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
+        Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridges: VLANs of tagged frames")
+            .only(in: .manifest).only(if: \.isOfBridge).excludes("vlan").planned {
+                $0.vlan.asTrunk == nil ? [] : [("vlan", "\($0.vlan)")]
+            },
+        Field("native", \.vlan.nativeVLAN, VLANMode.Trunk.untagged.or("none", nil), "Trunks: VLAN of untagged frames")
+            .only(in: .manifest).only(if: \.isOfBridge).needs("trunk").unplanned(),
+        Field("trunk", \.vlan.asTrunk, .optional(.record()), "VLANs of tagged frames").only(in: .api).excludes("vlan"),
+        Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host).changed(
+            by: .operatorsSet),
+        Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
+            .changed(by: .operatorsSet).written { port, _ in
+                port.interface != nil && port.interface != port.impliedInterface
+            },
+        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer),
+        Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets into the device").naming("chain"),
+        Field("outbound", \.filters.outbound, .optional(.name), "Chain for packets out of the device").naming("chain"),
+        Field("groups", \.groups, .set(.name), "Port groups").naming("port-group"),
+        Field(
+            "security", \.security, .set(.name).protecting(unless: "security: []"),
+            "Bridges: security groups; 8 at most"
+        )
+        .only(if: \.isOfBridge).naming("security-group"),
+        Field("allowed", \.allowed, .set(AllowedAddress.form), "Bridges: further sources of the machine; 64 at most")
+            .only(if: \.isOfBridge).planned {
+                [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))]
+            },
+        Field("qos", \.quality, .record(), "Bridges: rates and marks").only(if: \.isOfBridge).changed(by: .operators),
+        Field("segment", \.segmentName, .optional(.name), "Bridges: network outside that several ports lead to")
+            .only(if: \.isOfBridge).changed(by: .operators)
+            .planned { [("segment", $0.segment.map { "\($0.name), preference \($0.preference)" } ?? "")] },
+        Field("preference", \.preference, .number(0...65_535), "Segments: the working port with the highest carries")
+            .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
+        Field("vxlan", \.vxlan, .optional(.record()), "VXLAN end points outside").changed(by: .operators),
+        Field("services", \.services, .records(), "Bridges: services that the machine's traffic passes; 4 at most")
+            .only(if: \.isOfBridge).planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
+        Field("peers", \.bgp.peers, .records(), "Routers: BGP peers of an uplink; 64 at most").labeled("peer")
+            .only(if: \.isOfRouter).changed(by: .operators).written {
+                $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty
+            }
+            .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
+        Field("snippet", \.bgp.snippet, .optional(.string), "Routers: more configuration for the daemon, up to 64 KB")
+            .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
+            .planned {
+                $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? []
+            },
+        Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").only(if: \.isOfRouter).changed(
+            by: .operators),
+        Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
+            .always(),
+    ]
+
+    package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
+    package var key: ObjectKey { .port(path) }
+    package var manager: String? { isMonitor ? "selvage" : nil }
+    package var assignedKey: UInt32? {
+        get { tunnelKey }
+        set { tunnelKey = newValue ?? 0 }
+    }
+
+    private var isOfBridge: Bool { kind == .bridge }
+    private var isOfRouter: Bool { kind == .router }
+    /// The interface that the node itself makes for VXLAN end points.
+    private var impliedInterface: String? { vxlan == nil ? nil : path.vxlanInterface }
+    private var segmentName: String? {
+        get { segment?.name }
+        set { segment = newValue.map { EthernetSegment(name: $0) } }
+    }
+    private var preference: UInt16 {
+        get { segment?.preference ?? 100 }
+        set { segment?.preference = newValue }
+    }
+    private var bgp: Uplink {
+        get { uplink ?? Uplink() }
+        set { uplink = newValue }
+    }
+
+    /// A device of the same transaction doesn't exist yet: then the port names its kind.
+    package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
+        if topology.routers[path.device] != nil || topology.bridges[path.device] == nil && given["kind"] == "router" {
+            kind = .router
+        }
+    }
+
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        if isMonitor { throw Mistake("is the name of the cluster's port for health checks", "choose another") }
+        if isOfRouter, given["vlan"] != nil || given["trunk"] != nil {
+            throw Mistake("a router's port has no VLANs", "set them on the bridge's port")
+        }
+        // A client that changes something else sends back the MAC that it read.
+        if let source = given["macSource"], source != "configured" { mac = Port.derivedMAC(for: path) }
+        let (host, isManifest) = (given["host"]?.text, scope.reading.dialect == .manifest)
+        switch (host, given["interface"]?.text ?? host.flatMap { _ in impliedInterface }) {
+        case (_, "none"?) where isManifest: appliedBinding = .unbound
+        case (let host?, let interface?):
+            attachment = .exterior(host: host, interface: interface)
+            if isManifest { appliedBinding = .bound(host: host, interface: interface) }
+        case (nil, nil): break
+        default:
+            let unbinding = isManifest ? "interface: none" : "neither"
+            throw Mistake(
+                "a binding needs a host and an interface",
+                "write host: h1, interface: tap0; or \(unbinding) to unbind the port")
+        }
+        guard let peer = given["peer"].flatMap({ Form.port.read($0, scope) }) else { return }
+        guard attachment == .none else {
+            throw Mistake("is bound to an interface and linked", "leave one of them out", at: "peer")
+        }
+        attachment = .peer(peer)
+    }
+
+    package func reservedChange(from old: Port?) -> String? {
+        func foreign(_ port: Port?) -> [ServiceHop] {
+            (port?.services ?? []).filter { $0.ports.contains { $0.device.tenant != path.device.tenant } }
+        }
+        if foreign(self) != foreign(old) { return "services at ports of other tenants" }
+        return (old?.segment != nil || old?.vxlan != nil) && vlan != old?.vlan ? "VLANs that lead outside" : nil
+    }
+}
+
+extension Form<PortPath> {
+    /// A port; without a tenant it is one of the same tenant.
+    static let port = scalar(
+        "device/port, or tenant/device/port", parse: { PortPath($0) ?? PortPath("\($1.tenant)/\($0)") },
+        write: { path, _ in .string("\(path)") })
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// What is on the other side of a port.
+package enum Attachment: Sendable, Hashable {
+    case none
+    /// An interface of a host: the edge of the virtual network.
+    case exterior(host: String, interface: String)
+    case peer(PortPath)
+}
+
+/// A port of a bridge or router.
+package struct Port: Sendable, Equatable {
+    /// Whether the device that it belongs to is a router.
+    package enum Kind: String, Sendable, CaseIterable {
+        /// A port of a bridge.
+        case bridge
+        /// A port of a router.
+        case router
+    }
+
+    package var path: PortPath
+    /// Bridge or router port.
+    package var kind: Kind
+    package var isEnabled = true
+    package var attachment: Attachment = .none
+    /// The MAC of the port itself (router) or of the machine behind it (bridge, exterior).
+    package var mac: MACAddress
+    /// Addresses of the port itself (router) or of the machine behind it (bridge, exterior).
+    package var addresses: [InterfaceAddress] = []
+    /// VLAN handling, for bridge ports.
+    package var vlan: VLANMode = .access(0)
+    /// The tunnel key under which frames for this port travel; 24 bits, unique among ports and flood keys.
+    package var tunnelKey: UInt32 = 0
+    /// Port groups of its tenant that it is in.
+    package var groups: Set<String> = []
+    /// Security groups of its tenant that it is in: its machine gets and sends what they allow. Without any it gets and sends
+    /// everything.
+    package var security: Set<String> = []
+    /// What its machine may send as besides ``mac`` and ``addresses``, where it is in security groups.
+    package var allowed: Set<AllowedAddress> = []
+    /// The interface where ``mac`` was learned from the machine, by its mark (`interfaceMark`). 0: the port moved together with
+    /// its machine, and the new host hasn't marked the interface yet. `nil`: the MAC wasn't learned.
+    package var learnedAt: UInt32?
+    /// The binding that the last `apply` configured; `nil`: none. See ``RunningState``.
+    package var appliedBinding: RunningState.Binding?
+    /// See `Port+RareSettings.swift`.
+    var rare: RareSettings?
+
+    /// A port with a MAC made of its name, see ``derivedMAC(for:)``.
+    package init(path: PortPath, kind: Kind) {
+        self.path = path
+        self.kind = kind
+        self.mac = Port.derivedMAC(for: path)
+    }
+
+    /// An unattached port whose MAC is known.
+    init(path: PortPath, kind: Kind, mac: MACAddress) {
+        self.path = path
+        self.kind = kind
+        self.mac = mac
+    }
+
+    /// Whether nobody knows the machine's MAC yet: none was configured, and the machine hasn't sent a frame. Until then
+    /// ``mac`` is a suggestion for whoever starts the machine.
+    package var awaitsMAC: Bool { kind == .bridge && learnedAt == nil && mac == Port.derivedMAC(for: path) }
+
+    /// The source of a port's MAC.
+    package enum MACOrigin: String, Sendable, CaseIterable {
+        case configured
+        /// Learned from the machine's frames.
+        case learned
+        /// Made of the port's name.
+        case suggested
+    }
+
+    /// The other end, if the port is part of a link.
+    package var peer: PortPath? { if case .peer(let other) = attachment { other } else { nil } }
+    package var host: String? { if case .exterior(let host, _) = attachment { host } else { nil } }
+    package var interface: String? { if case .exterior(_, let interface) = attachment { interface } else { nil } }
+
+    /// Where ``mac`` comes from.
+    package var macOrigin: MACOrigin { learnedAt != nil ? .learned : awaitsMAC ? .suggested : .configured }
+
+    /// Whether the first frame of the machine tells its MAC to the cluster. A port without address and security groups may
+    /// lead to any number of stations, which bridges learn one by one.
+    package var learnsMAC: Bool {
+        guard kind == .bridge, case .exterior = attachment, case .access = vlan else { return false }
+        return !(addresses.isEmpty && security.isEmpty) && segment == nil && vxlan == nil
+    }
+
+    /// Forgets a learned MAC.
+    package mutating func forgetMAC() {
+        guard learnedAt != nil else { return }
+        (mac, learnedAt) = (Port.derivedMAC(for: path), nil)
+    }
+
+    /// A locally administered unicast MAC that follows from the name alone, so that all nodes agree on it.
+    package static func derivedMAC(for path: PortPath) -> MACAddress {
+        derivedMAC(of: path.description)
+    }
+
+    /// The same of any name.
+    package static func derivedMAC(of name: String) -> MACAddress {
+        MACAddress(bits: 0x0e00_0000_0000 | stableHash(name) & 0xff_ffff_ffff)
+    }
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// A static route. Among the routes that hold a destination the longest destination prefix wins, then the longest
+/// source prefix, then the lowest weight; what is left over shares flows by their hash.
+package struct Route: Sendable, Hashable {
+    /// Destinations that the route is for.
+    package var destination: Prefix
+    /// Sources that the route is for; `nil` means all.
+    package var source: Prefix?
+    /// Preference, lower first; 0 to 65535.
+    package var weight: UInt16
+    /// What to do with the packet.
+    package var nextHop: NextHop
+
+    package init(destination: Prefix, source: Prefix? = nil, weight: UInt16 = 100, nextHop: NextHop) {
+        self.destination = destination
+        self.source = source
+        self.weight = weight
+        self.nextHop = nextHop
+    }
+}
+
+/// Where a route leads.
+package enum NextHop: Sendable, Hashable {
+    /// To a gateway; the port is the one whose network holds the gateway, unless said.
+    case gateway(IPAddress, port: PortPath?)
+    /// Straight out of a port: the destination itself is the neighbor.
+    case port(PortPath)
+    /// Dropped without a word.
+    case blackhole
+    /// Dropped with "communication administratively prohibited".
+    case reject
+}
+
+extension Route: CustomStringConvertible {
+    /// As in `10.0.0.0/8 from 10.1.0.0/16 via 10.0.0.1 port up weight 5`.
+    package var description: String {
+        var text = destination.description
+        if let source { text += " from \(source)" }
+        switch nextHop {
+        case .gateway(let gateway, let port): text += " via \(gateway)" + (port.map { " port \($0.name)" } ?? "")
+        case .port(let port): text += " port \(port.name)"
+        case .blackhole: text += " blackhole"
+        case .reject: text += " reject"
+        }
+        return weight == 100 ? text : text + " weight \(weight)"
+    }
+}
+
+extension Route: Record {
+    package static let blank = Route(destination: .all(.ipv4), nextHop: .blackhole)
+    package static let spelling = Spelling("Route")
+    package static let fields: [Field] = [
+        Field("to", \.destination, networkOrDefault, "Destinations").required(),
+        Field("from", \.source, .optional(.network), "Sources").usually("all"),
+        Field("via", .optional(.address), "Address of the next router", get: \.gateway),
+        Field(
+            "port", .optional(.name).showing(schema: .string()), "Without `via`, destinations are neighbors there",
+            get: \.port
+        )
+        .usually("the port whose network has `via`"),
+        Field("type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]), "Drops, or rejects by ICMP")
+            .excludes("via", "port").usually("").written { route, _ in route.gateway == nil && route.port == nil },
+        Field("weight", \.weight, .number(0...65_535), "The lowest wins").always(in: .api),
+    ]
+
+    private static let networkOrDefault = Form<Prefix>.described("a network, or default") {
+        $0 == "default" ? .all(.ipv4) : try Form.parseNetwork($0)
+    }
+
+    private var gateway: IPAddress? { if case .gateway(let address, _) = nextHop { address } else { nil } }
+    private var port: String? {
+        switch nextHop {
+        case .gateway(_, let port?), .port(let port): port.name
+        default: nil
+        }
+    }
+
+    package var caption: String? { "to \(destination)" }
+
+    package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        let port = given["port"]?.text.flatMap { PortPath("\(scope.path)/\($0)") }
+        if let gateway = given["via"]?.text.flatMap({ IPAddress($0) }) {
+            nextHop = .gateway(gateway, port: port)
+            if given["to"]?.text == "default" { destination = .all(gateway.family) }
+        } else if let port {
+            nextHop = .port(port)
+        } else if given["type"] == nil {
+            throw Mistake(
+                "needs one next hop", "write one of via: 10.0.0.1, port: uplink, type: blackhole, type: reject")
+        }
+    }
+}

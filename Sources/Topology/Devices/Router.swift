@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// A virtual router.
+package struct Router: Sendable, Equatable {
+    package var path: DevicePath
+    /// Administrative state: a disabled router answers "administratively prohibited".
+    package var isEnabled = true
+    /// Static routes; connected networks follow from the ports' addresses.
+    package var routes: [Route] = []
+    /// What filters packets before they are routed, and after.
+    package var filters = Filters()
+    /// What addresses it translates.
+    package var translation = Translation()
+    /// What it says to routers outside by its uplinks; `nil`: nothing.
+    package var bgp: BGPSpeaker?
+
+    /// A router without routes.
+    package init(path: DevicePath) { self.path = path }
+
+    /// Whether the members of a pool are behind one of its addresses.
+    package func balances(_ pool: DevicePath) -> Bool {
+        path.tenant == pool.tenant && translation.virtual.contains { $0.pool == pool.name }
+    }
+}
+
+extension Router: TenantObject {
+    package static let kind = ObjectKind(
+        Self.self, code: 2, "router", layout: .devices, rank: 4, table: .init(\.routers, by: \.path))
+    package static let columns = [Column("enabled"), Column(counting: "routes")]
+    package static let fields: [Field] = [
+        Field("enabled", \.isEnabled, .flag, "A disabled router rejects all packets").always(in: .api),
+        Field("routes", \.routes, .records(), "Static routes; 10,000 at most").labeled("route").always(in: .api)
+            .planned { [("routes", $0.routes.map(\.description).sorted().joined(separator: "; "))] },
+        Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets before routing").naming("chain"),
+        Field("outbound", \.filters.outbound, .optional(.name), "Chain for routed packets").naming("chain"),
+        Field("nat", \.translation.rules, .records(), "NAT rules, in order").labeled("nat rule")
+            .planned { $0.translation.rules.map { ("nat \($0.id)", $0.description) } },
+        Field("floating", \.translation.floating, FloatingAddress.all, "Addresses that stand for one machine each")
+            .labeled("floating address").planned {
+                $0.translation.floating.map { ("floating \($0.address)", $0.machine) }
+            },
+        Field("vips", \.translation.virtual, .records(), "Virtual addresses of pools").labeled("virtual address")
+            .planned { $0.translation.virtual.map { ("vip \($0.id)", $0.description) } },
+        Field("bgp", \.bgp, .optional(.record()), "BGP settings of all its uplinks").changed(by: .operators),
+    ]
+
+    package func check(in topology: Topology, _ found: inout [Problem]) {
+        topology.check(self, &found)
+        if !translation.isEmpty { topology.checkTranslation(of: self, &found) }
+    }
+}

@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// Checks of a router's networks and routes.
+extension Topology {
+    func check(_ router: Router, _ found: inout [Problem]) {
+        if router.routes.count > Topology.routesPerRouter {
+            found.append(
+                Problem(
+                    router.path, "has \(router.routes.count) routes, \(Topology.routesPerRouter) at most",
+                    remedy: "summarize them"))
+            return
+        }
+        checkSpeaker(of: router, &found)
+        let own = ports(of: router.path)
+        var networks: [(Prefix, Port)] = []
+        for port in own {
+            for address in port.addresses.prefix(Topology.addressesPerPort) {
+                if !port.isMonitor,
+                    let kept = Port.monitorAddresses.first(where: { $0.network.overlaps(address.network) })
+                {
+                    found.append(
+                        Problem(
+                            port.path,
+                            "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
+                            remedy: "use another network"))
+                }
+                if let (other, holder) = networks.first(where: { $0.0.overlaps(address.network) }) {
+                    let reason =
+                        holder.path == port.path && other == address.network
+                        ? nil : "\(address) overlaps \(holder.path) \(other)"
+                    if let reason {
+                        found.append(
+                            Problem(
+                                port.path, reason,
+                                remedy:
+                                    "two networks of one router must not overlap: narrow one of them, or link them to different routers"
+                            ))
+                    }
+                }
+                networks.append((address.network, port))
+            }
+            if port.addresses.isEmpty {
+                found.append(
+                    Problem(
+                        port.path, "a router port has no address", remedy: "give it one, as in address: 10.0.0.1/24"))
+            }
+        }
+        for route in router.routes {
+            let name = "\(router.path) route to \(route.destination)"
+            if let source = route.source, source.family != route.destination.family {
+                found.append(
+                    Problem(name, "from \(source) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                )
+            }
+            switch route.nextHop {
+            case .blackhole, .reject: break
+            case .port(let path):
+                if path.isMonitor {
+                    found.append(checksOnly(name, path))
+                } else if !own.contains(where: { $0.path == path }) {
+                    found.append(Problem(name, "\(path) is not a port of this router", remedy: knownPorts(own)))
+                }
+            case .gateway(let gateway, let via):
+                if gateway.family != route.destination.family {
+                    found.append(
+                        Problem(
+                            name, "via \(gateway) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                    )
+                } else if via?.isMonitor == true
+                    || Port.monitorAddresses.contains(where: { $0.network.contains(gateway) })
+                {
+                    found.append(checksOnly(name, via))
+                } else if let via {
+                    if !own.contains(where: { $0.path == via }) {
+                        found.append(Problem(name, "\(via) is not a port of this router", remedy: knownPorts(own)))
+                    }
+                } else if !networks.contains(where: { $0.0.contains(gateway) }) {
+                    let known = networks.map { $0.0.description }.joined(separator: ", ")
+                    found.append(
+                        Problem(
+                            name, "via \(gateway) is in none of the router's networks",
+                            remedy:
+                                "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port"))
+                } else if networks.contains(where: { $0.1.addresses.contains { $0.address == gateway } }) {
+                    found.append(
+                        Problem(
+                            name, "via \(gateway) is the router's own address", remedy: "name the next router's address"
+                        ))
+                }
+            }
+        }
+    }
+
+    /// Nothing is routed to those who check members: their port comes and goes.
+    private func checksOnly(_ route: String, _ port: PortPath?) -> Problem {
+        Problem(
+            route,
+            "goes to \(port.map { "port \($0.name)" } ?? "the network"), by which the cluster checks members of pools",
+            remedy: "name another port or neighbor")
+    }
+
+    private func knownPorts(_ ports: [Port]) -> String {
+        ports.isEmpty ? "the router has no ports" : "it has " + ports.map(\.path.name).joined(separator: ", ")
+    }
+}

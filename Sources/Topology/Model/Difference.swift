@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// The objects that were added, removed or changed between two topologies.
+package struct TopologyDifference: Sendable, Equatable {
+    package private(set) var ports: Set<PortPath> = []
+    /// Ports that are or were linked to a changed port.
+    package private(set) var neighbors: Set<PortPath> = []
+    /// Destinations whose static routes changed, by router.
+    package private(set) var routes: [DevicePath: Set<Prefix>] = [:]
+    /// All other objects, by ``ObjectKey/path``. Routers are missing if only their routes changed.
+    private(set) var paths: [ObjectKind: Set<DevicePath>] = [:]
+
+    package var bridges: Set<DevicePath> { self[Bridge.kind] }
+    package var routers: Set<DevicePath> { self[Router.kind] }
+    package var chains: Set<DevicePath> { self[Chain.kind] }
+    package var portGroups: Set<DevicePath> { self[PortGroup.kind] }
+    package var addressGroups: Set<DevicePath> { self[AddressGroup.kind] }
+    package var securityGroups: Set<DevicePath> { self[SecurityGroup.kind] }
+    package var pools: Set<DevicePath> { self[Pool.kind] }
+    package var mirrors: Set<DevicePath> { self[Mirror.kind] }
+    package var hosts: Set<String> { Set(self[Host.kind].map(\.tenant)) }
+    package var zones: Set<String> { Set(self[TunnelZone.kind].map(\.tenant)) }
+    package var settings: Set<String> { Set(self[TenantSettings.kind].map(\.tenant)) }
+
+    package subscript(_ kind: ObjectKind) -> Set<DevicePath> { paths[kind] ?? [] }
+
+    package var isEmpty: Bool { ports.isEmpty && routes.isEmpty && paths.isEmpty }
+
+    package init() {}
+
+    package init(from old: Topology, to new: Topology) {
+        for key in ObjectKind.all.flatMap({ old.changes(of: $0, to: new) }) {
+            let (before, after) = (old[key], new[key])
+            // The records of `apply` about a port don't affect packets.
+            if key.kind == Port.kind, let before, let after, before.withoutRecords == after.withoutRecords { continue }
+            add(key, before, after)
+        }
+    }
+
+    package init(_ changes: [ObjectKey: ObjectChange]) {
+        for (key, change) in changes {
+            add(key, change.before, change.after)
+            if let daemon = change.before?.as(Port.self)?.daemon ?? change.after?.as(Port.self)?.daemon {
+                ports.insert(daemon.path)
+            }
+        }
+    }
+
+    private mutating func add(_ key: ObjectKey, _ before: TopologyObject?, _ after: TopologyObject?) {
+        if key.kind == Port.kind {
+            ports.insert(key.portPath)
+            if let peer = before?.as(Port.self)?.peer { neighbors.insert(peer) }
+            if let peer = after?.as(Port.self)?.peer { neighbors.insert(peer) }
+            return
+        }
+        if key.kind == Router.kind {
+            var (old, new) = (before?.as(Router.self), after?.as(Router.self))
+            let changed = Set(old?.routes ?? []).symmetricDifference(new?.routes ?? [])
+            if !changed.isEmpty { routes[key.path] = Set(changed.map(\.destination)) }
+            old?.routes = []
+            new?.routes = []
+            if old == new { return }
+        }
+        paths[key.kind, default: []].insert(key.path)
+    }
+}
+
+/// An object before and after a change; `nil` where there is none. A class: objects are large, and changes of a transaction are
+/// looked at several times.
+package final class ObjectChange {
+    package let before: TopologyObject?
+    package var after: TopologyObject?
+
+    package init(before: TopologyObject?, after: TopologyObject?) {
+        self.before = before
+        self.after = after
+    }
+}

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+
+/// The kind and name of an object.
+package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertible {
+    package let kind: ObjectKind
+    /// The name's parts; those that the kind doesn't have are empty.
+    private let first: String
+    private let second: String
+    private let third: String
+
+    init(_ kind: ObjectKind, parts first: String, _ second: String = "", _ third: String = "") {
+        (self.kind, self.first, self.second, self.third) = (kind, first, second, third)
+    }
+
+    package init(_ kind: ObjectKind, _ path: DevicePath) { self.init(kind, parts: path.tenant, path.name) }
+
+    /// Reads a name such as `acme/web/vm1`; `nil` if the kind has names of another form.
+    package init?(_ kind: ObjectKind, _ name: String) {
+        let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        guard parts.count == kind.naming.rawValue, parts.allSatisfy({ isValidName($0) }) else { return nil }
+        self.init(kind, parts: parts[0], parts.count > 1 ? parts[1] : "", parts.count > 2 ? parts[2] : "")
+    }
+
+    package static func port(_ path: PortPath) -> ObjectKey {
+        ObjectKey(Port.kind, parts: path.device.tenant, path.device.name, path.name)
+    }
+    package static func host(_ name: String) -> ObjectKey { ObjectKey(Host.kind, parts: name) }
+
+    package var parts: ArraySlice<String> { [first, second, third].prefix(kind.naming.rawValue) }
+    /// As in `acme/web/vm1`.
+    package var name: String { parts.joined(separator: "/") }
+    /// The last part of the name.
+    package var ownName: String { parts.last ?? "" }
+    /// `nil` for objects of operators.
+    package var tenant: String? { kind.naming == .plain ? nil : first }
+    /// The path of a tenant's object, or of a port's device.
+    package var path: DevicePath { DevicePath(tenant: first, name: second) }
+    var portPath: PortPath { PortPath(device: path, name: third) }
+
+    /// As in `port acme/web/vm1`.
+    package var description: String { "\(kind.words) \(name)" }
+    /// The object in a ``Problem``. Devices, ports, hosts and zones go without their kind.
+    package var label: String {
+        kind.naming == .ofTenant && kind.layout != .devices || kind.layout == .inTenant ? description : name
+    }
+
+    package static func < (a: ObjectKey, b: ObjectKey) -> Bool {
+        (a.kind.rank, a.first, a.second, a.third) < (b.kind.rank, b.first, b.second, b.third)
+    }
+}

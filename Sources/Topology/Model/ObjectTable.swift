@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Access to the property of ``Topology`` that keeps the objects of one kind.
+struct ObjectTable: @unchecked Sendable {  // The closures capture only key paths.
+    let get: (Topology, ObjectKey) -> (any ObjectType)?
+    let set: (inout Topology, ObjectKey, TopologyObject?) -> Void
+    let keys: (Topology) -> [ObjectKey]
+    /// Keys of the objects that differ between two topologies.
+    let changes: (Topology, Topology) -> [ObjectKey]
+}
+
+extension ObjectTable {
+    init<T: TenantObject>(_ path: WritableKeyPath<Topology, NamedTable<T>>) {
+        get = { $0[keyPath: path][$1.path] }
+        set = { $0[keyPath: path][$1.path] = $2?.as() }
+        keys = { $0[keyPath: path].keys.map { ObjectKey(T.kind, $0) } }
+        changes = { $0[keyPath: path].changes(to: $1[keyPath: path]).map { ObjectKey(T.kind, $0) } }
+    }
+
+    init<Name, T: ObjectType>(_ path: WritableKeyPath<Topology, [Name: T]>, by name: @escaping (ObjectKey) -> Name) {
+        get = { $0[keyPath: path][name($1)] }
+        set = { $0[keyPath: path][name($1)] = $2?.as() }
+        keys = { $0[keyPath: path].values.map { $0.key } }
+        changes = { old, new in
+            let (old, new) = (old[keyPath: path], new[keyPath: path])
+            var keys: [ObjectKey] = []
+            if old == new { return keys }
+            for (name, object) in old where new[name] != object { keys.append(object.key) }
+            for (name, object) in new where old[name] == nil { keys.append(object.key) }
+            return keys
+        }
+    }
+
+    static let ports = ObjectTable(
+        get: { $0.ports[$1.portPath] }, set: { $0.ports[$1.portPath] = $2?.as() },
+        keys: { $0.ports.keys.map(ObjectKey.port) },
+        changes: { $0.ports.changes(to: $1.ports).map(ObjectKey.port) })
+}
+
+extension Topology {
+    /// An object of any kind. A new value must have the key that it is set at.
+    package subscript(_ key: ObjectKey) -> TopologyObject? {
+        get {
+            guard let table = key.kind.table else { return objects[key.kind]?[key.path] }
+            return table.get(self, key).map(TopologyObject.init)
+        }
+        set {
+            if let table = key.kind.table { return table.set(&self, key, newValue) }
+            objects[key.kind, default: .init()][key.path] = newValue
+            if objects[key.kind]?.isEmpty == true { objects[key.kind] = nil }
+        }
+    }
+
+    /// Keys of all objects, in no order.
+    package var keys: [ObjectKey] { ObjectKind.all.flatMap { keys(of: $0) } }
+
+    /// Keys of the objects of a kind, in no order.
+    package func keys(of kind: ObjectKind) -> [ObjectKey] {
+        kind.table?.keys(self) ?? objects[kind]?.keys.map { ObjectKey(kind, $0) } ?? []
+    }
+
+    /// The same, narrowed where the kind has tenants, devices or hosts.
+    package func keys(of kind: ObjectKind, tenant: String?, device: String? = nil, host: String? = nil) -> [ObjectKey] {
+        var found: [ObjectKey]?
+        if kind.naming == .ofDevice, let host {
+            found = ports.bound(to: host).values.joined().filter { device == nil || $0.device.description == device }
+                .map(ObjectKey.port)
+        } else if kind.naming == .ofDevice, let device {
+            found = DevicePath(device).map { ports.ports(of: $0).map(\.key) } ?? []
+        }
+        return (found ?? keys(of: kind)).filter { tenant == nil || $0.tenant == nil || $0.tenant == tenant }
+    }
+
+    /// Keys of the objects of a kind that differ in another topology.
+    func changes(of kind: ObjectKind, to new: Topology) -> [ObjectKey] {
+        kind.table?.changes(self, new)
+            ?? (objects[kind] ?? .init()).changes(to: new.objects[kind] ?? .init()).map { ObjectKey(kind, $0) }
+    }
+}

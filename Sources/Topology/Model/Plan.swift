@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// What has to change so that a drawing becomes true.
+package struct Plan: Sendable, Equatable {
+    /// What happens to an object.
+    package enum Action: String, Sendable {
+        case create
+        case update
+        case delete
+    }
+
+    /// What happens to one object.
+    package struct Item: Sendable, Equatable {
+        package var action: Action
+        package var key: ObjectKey
+        /// The object as it is to be; `nil` when it goes.
+        package var object: TopologyObject?
+        /// What is different, in words; empty where only the record of the last `apply` is.
+        package var changes: [String]
+        /// Whether there is something to show: an update may only record what was applied.
+        package var isVisible: Bool { action != .update || !changes.isEmpty }
+    }
+
+    /// What happens: first what goes, then what comes, in order of key.
+    package private(set) var items: [Item] = []
+
+    /// Whether nothing has to change.
+    package var isEmpty: Bool { items.isEmpty }
+
+    /// Compares what is there with what is wanted.
+    ///
+    /// - Parameters:
+    ///   - tenants: whose devices become exactly what is wanted; others stay as they are.
+    ///   - others: hosts and zones that become what is wanted; none of them goes.
+    ///   - running: what the drawing configures of settings that commands change; `nil`: these become exactly as drawn, too.
+    ///   - isRecorded: whether the cluster can record what was applied.
+    ///   - removes: whether devices and ports of the tenants that are not wanted go.
+    package init(
+        from current: Topology, to wanted: Topology, tenants: Set<String>, others: Set<ObjectKey>,
+        running: RunningState? = nil, isRecorded: Bool = true, removes: Bool = true
+    ) {
+        func isMeant(_ key: ObjectKey) -> Bool {
+            if others.contains(key) { return true }
+            // What is linked across tenants comes and goes with the link.
+            if key.kind.naming == .ofDevice { return true }
+            return key.tenant.map(tenants.contains) ?? false
+        }
+        for key in wanted.keys where isMeant(key) {
+            guard var after = wanted[key] else { continue }
+            let before = current[key]
+            after.content.assignedKey = before?.content.assignedKey ?? 0
+            running?.merge(before, into: &after, isRecorded: isRecorded)
+            if var port = after.as(Port.self), let old = before?.as(Port.self) {
+                port.keepMAC(of: old)
+                after.content = port
+            }
+            guard let before else {
+                items.append(Item(action: .create, key: key, object: after, changes: after.content.summary))
+                continue
+            }
+            if before == after { continue }
+            items.append(Item(action: .update, key: key, object: after, changes: Plan.changes(before, after)))
+        }
+        if removes {
+            for key in current.keys where key.tenant.map(tenants.contains) == true && wanted[key] == nil {
+                // A router's port for health checks goes only with its router.
+                let isOrphan = current[key]?.as(Port.self)?.isMonitor == true && wanted.routers[key.path] == nil
+                if current[key]?.content.manager != nil, !isOrphan { continue }
+                items.append(Item(action: .delete, key: key, object: nil, changes: []))
+            }
+        }
+        items.sort { ($0.action == .delete ? 0 : 1, $0.key) < ($1.action == .delete ? 0 : 1, $1.key) }
+    }
+
+    private static func changes(_ before: TopologyObject, _ after: TopologyObject) -> [String] {
+        if before.withoutRecords == after.withoutRecords { return [] }
+        func compare<T: ObjectType>(_ new: T) -> [String] { before.as(T.self).map(new.changes) ?? [] }
+        var changes = compare(after.content)
+        if let before = before.as(Port.self), let after = after.as(Port.self), before.mac == after.mac,
+            (before.learnedAt == nil) != (after.learnedAt == nil)
+        {
+            changes.append("mac: \(before.macOrigin) -> \(after.macOrigin)")
+        }
+        // Rules that only change places.
+        if changes.isEmpty { changes = ["order: \(after.content.labels.joined(separator: ", "))"] }
+        return changes
+    }
+}

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// Objects in the log, the state and snapshots. The same object always gives the same bytes.
+///
+///     kind, format 1 to 14, frozen fields                  if no later field is in use
+///     kind, 15, format 1 to 14, frozen fields, later fields
+///     kind, 15, name, fields                               for kinds without a frozen layout
+///
+/// Later fields are those with `since`. They are stored as a ``Value`` with the names and values of `/v1`, which never change either.
+extension TopologyObject {
+    private static let declaredFormat: UInt8 = 15
+
+    /// The oldest command format that can hold the object.
+    package var commandFormat: UInt8 {
+        let frozen = kind.layoutType.map { frozenFormat($0) } ?? 0
+        return max(
+            frozen > 13 ? Self.recordFormat : 1, kind.since, laterFields.map { kind.type.keys.format(of: $0) } ?? 0)
+    }
+
+    private func frozenFormat<T: FrozenLayout>(_: T.Type) -> UInt8 { self.as(T.self)?.format ?? 0 }
+
+    /// The fields in use that the frozen layout can't hold; `nil` if it holds all.
+    private var laterFields: Value? {
+        func collect<T: ObjectType>(_ object: T) -> Value? {
+            let isFrozen = T.kind.since == 0
+            var members: [Value.Member] = []
+            for index in T.kind.laterFields where T.fields[index].isSet(object) {
+                let field = T.fields[index]
+                let value = field.write(object, .api)
+                if isFrozen, field.key.since == 0, value.items.allSatisfy({ field.key.inner.format(of: $0) == 0 }) {
+                    continue
+                }
+                members.append(.init(field.key.apiName, value))
+            }
+            return members.isEmpty && isFrozen ? nil : Value(.object(members))
+        }
+        return collect(content)
+    }
+
+    package func encode(_ out: inout ByteWriter) {
+        func encodeFrozen<T: FrozenLayout>(_: T.Type) {
+            guard let object = self.as(T.self) else { return }
+            let format = object.format
+            out.number(format)
+            object.encode(&out, format: format)
+        }
+        let (kind, later) = (kind, laterFields)
+        out.number(kind.code)
+        if later != nil { out.number(Self.declaredFormat) }
+        if let type = kind.layoutType { encodeFrozen(type) } else { out.text(key.name) }
+        later?.encode(&out)
+    }
+
+    package init(from reader: inout ByteReader) throws(MalformedBytes) {
+        let kind = try reader.kind()
+        var format: UInt8 = try reader.number()
+        let hasLaterFields = format == Self.declaredFormat
+        let type = kind.layoutType
+        if hasLaterFields, type != nil { format = try reader.number() }
+        guard type.map({ (1...$0.newestFormat).contains(format) }) ?? hasLaterFields else {
+            throw MalformedBytes("a \(kind.name) of format \(format), which a later version wrote")
+        }
+        if let type {
+            content = try type.init(from: &reader, format: format)
+        } else {
+            content = kind.type.init(try reader.key(kind))
+        }
+        if hasLaterFields { try content.readLaterFields(try Value(decoding: &reader)) }
+    }
+}
+
+extension ObjectType {
+    fileprivate mutating func readLaterFields(_ value: Value) throws(MalformedBytes) {
+        let scope = Scope(Reading(.api), "", path: key.name)
+        let fields = Self.kind.laterFields.map { Self.fields[$0] }.filter { value[$0.key.apiName] != nil }
+        _ = scope.reading.members(value, "", known: fields.map { $0.key.apiName })
+        for field in fields { field.restore(value, into: &self, scope) }
+        if let mistake = scope.reading.mistakes.first {
+            throw MalformedBytes("\(key), which a later version wrote: \(mistake.reason)")
+        }
+    }
+}
+
+extension ObjectKind {
+    private static let storage = byCode { kind in
+        (
+            type: kind.type as? any FrozenLayout.Type,
+            fields: kind.fields { $0.dialects.contains(.api) && (kind.since > 0 || $0.newestFormat > 0) }
+        )
+    }
+
+    fileprivate var layoutType: (any FrozenLayout.Type)? { Self.storage[Int(code) - 1].type }
+    /// Indices of the fields that may need more than the frozen layout.
+    fileprivate var laterFields: [Int] { Self.storage[Int(code) - 1].fields }
+
+}
+
+extension ObjectKey {
+    package func encode(_ out: inout ByteWriter) {
+        out.number(kind.code)
+        out.text(name)
+    }
+
+    package init(from reader: inout ByteReader) throws(MalformedBytes) { self = try reader.key(try reader.kind()) }
+}
+
+extension ByteReader {
+    fileprivate mutating func kind() throws(MalformedBytes) -> ObjectKind {
+        let code: UInt8 = try number()
+        guard let kind = ObjectKind.all.first(where: { $0.code == code }) else {
+            throw MalformedBytes("an object of kind \(code), which a later version wrote")
+        }
+        return kind
+    }
+
+    fileprivate mutating func key(_ kind: ObjectKind) throws(MalformedBytes) -> ObjectKey {
+        guard let key = ObjectKey(kind, try text()) else { throw MalformedBytes("an invalid name of an object") }
+        return key
+    }
+}

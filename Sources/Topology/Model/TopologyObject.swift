@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+
+/// An object of any kind.
+package struct TopologyObject: Sendable, Equatable {
+    package var content: any ObjectType
+
+    package init(_ content: any ObjectType) { self.content = content }
+
+    /// Reads an object, and reports mistakes to `reading`.
+    ///
+    /// - Parameters:
+    ///   - others: further keys, which the caller reads.
+    ///   - base: keeps the fields that the value leaves out; otherwise they get their defaults.
+    package init(
+        _ key: ObjectKey, from value: Value, _ reading: Reading, in topology: Topology, besides others: [String] = [],
+        onto base: TopologyObject? = nil
+    ) {
+        func read<T: ObjectType>(_: T.Type) -> any ObjectType {
+            var object = base?.as(T.self) ?? T(key)
+            object.inherit(from: topology, value, reading.dialect)
+            object.read(value, Scope(reading, key.label, path: key.name), besides: others)
+            return object
+        }
+        content = read(key.kind.type)
+    }
+
+    package var key: ObjectKey { content.key }
+    package var kind: ObjectKind { type(of: content).kind }
+
+    package func `as`<T: ObjectType>(_: T.Type = T.self) -> T? { type(of: content) == T.self ? content as? T : nil }
+
+    /// The fields as manifests or the API have them.
+    package func value(_ style: Style) -> Value {
+        func write(_ object: some ObjectType) -> Value { object.value(style) }
+        return write(content)
+    }
+
+    /// Describes a change from `old` that only operators may make; `nil` if the object's tenant may make it.
+    package func reservedChange(from old: TopologyObject?) -> String? {
+        func find<T: ObjectType>(_ new: T) -> String? {
+            let old = old?.as(T.self)
+            return T.keys.reservedChange(from: [(old ?? T(key)).value(.api)], to: [new.value(.api)])
+                ?? new.reservedChange(from: old)
+        }
+        return find(content)
+    }
+
+    package static func == (a: TopologyObject, b: TopologyObject) -> Bool {
+        func equals<T: ObjectType>(_ object: T) -> Bool { object == b.as(T.self) }
+        return equals(a.content)
+    }
+}
