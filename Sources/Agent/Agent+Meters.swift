@@ -23,7 +23,9 @@ extension Agent {
         control.meterProblem = nil
         var wanted: [MeterUse: MeterSpecification] = [:]
         for path in control.numbers.keys {
-            guard let quality = control.topology.ports[path]?.quality, !quality.isEmpty else { continue }
+            guard let quality = control.topology.ports[path].map(control.topology.quality), !quality.isEmpty else {
+                continue
+            }
             for (direction, limit) in [(Epoch.Direction.egress, quality.egress), (.ingress, quality.ingress)] {
                 guard let limit else { continue }
                 wanted[.port(path, direction)] = MeterSpecification(

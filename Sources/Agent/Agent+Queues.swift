@@ -14,7 +14,9 @@ extension Agent {
         control.queueProblem = nil
         var promised: [PortPath: UInt32] = [:]
         for path in control.numbers.keys {
-            if let guarantee = control.topology.ports[path]?.quality.guarantee { promised[path] = guarantee }
+            if let guarantee = control.topology.ports[path].map(control.topology.quality)?.guarantee {
+                promised[path] = guarantee
+            }
         }
         let place = control.topology.hosts[host]
         if place?.rate == nil, let path = promised.keys.min() {

@@ -217,7 +217,7 @@ struct FabricTables: Sendable {
         if port.learnsMAC {
             record.macSource = port.learnedAt != nil ? .learned : port.awaitsMAC ? .awaited : .configured
         }
-        record.dscp = port.quality.dscp ?? 0xff
+        record.dscp = topology.quality(of: port).dscp ?? 0xff
         record.tunnelKey = port.tunnelKey
         record.device = (record.isRouter ? indexOfRouter[port.path.device] : indexOfBridge[port.path.device]) ?? -1
         record.addressCount = Int32(port.addresses.count)

@@ -108,7 +108,9 @@ extension Topology {
                     shared[path.device, default: []].insert(name)
                 }
             }
-            if port.quality.guarantee != nil, case .exterior(let host, _) = port.attachment { promising.insert(host) }
+            let quality = quality(of: port)
+            if !quality.isEmpty { check(quality, of: port, &found) }
+            if quality.guarantee != nil, case .exterior(let host, _) = port.attachment { promising.insert(host) }
             if link(of: port) != nil { linked.insert(path.device) }
         }
         for object in others.lazy.compactMap({ self[$0]?.content }) {
@@ -162,7 +164,6 @@ extension Topology {
                         port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port"))
             }
         }
-        if !port.quality.isEmpty { check(port.quality, of: port, &found) }
         if !port.services.isEmpty { checkServices(of: port, &found) }
         if port.uplink != nil { checkUplink(of: port, &found) }
         if port.segment != nil { checkSegment(of: port, &found) }

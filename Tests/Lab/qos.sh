@@ -81,4 +81,10 @@ for _ in 1 2 3 4 5; do at $slow sh -c 'echo x >/dev/udp/10.0.1.13/9' 2>/dev/null
 says "$work/marked" 'tos 0xb8' || { cp "$work/marked" "$work/out"; fail "it arrives without its mark"; }
 says "$work/outer" 'tos 0xb8' || { cp "$work/outer" "$work/out"; fail "the tunnel is not marked"; }
 "$selvage" trace --lab $lab $slow 'udp to 10.0.1.13:9' | grep 'qos .*DSCP 46' || fail "trace does not tell"
+
+# The bridge's settings reach ports that carry traffic already.
+sed -i 's/^      office:$/&\n        qos: { egress: '"$egress"'M, egressBurst: 128k, dscp: 10 }/' "$work/new.yaml"
+quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail apply
+holds "sends by the bridge's limit" "$(rate $near 10.0.1.13 $udp)" "${egress}000000" "$share"
+"$selvage" trace --lab $lab $near 'udp to 10.0.1.13:9' | grep 'qos .*DSCP 10' || fail "the bridge's mark is missing"
 echo passed

@@ -21,6 +21,8 @@ package struct Bridge: Sendable, Equatable {
     package var names: NameService?
     /// Whether what is sent to groups goes to those who joined them; `nil`: to all.
     package var multicast: MulticastService?
+    /// Defaults for its ports, see ``Topology/quality(of:)``.
+    package var quality = PortQuality()
 
     /// A bridge without networks.
     package init(path: DevicePath) { self.path = path }
@@ -42,6 +44,7 @@ extension Bridge: TenantObject {
             .planned { $0.advertised.map { ("ra \($0.prefix)", $0.words(without: "prefix")) } },
         Field("dns", \.names, .optional(.record()).switched(off: nil), "Names of machines"),
         Field("multicast", \.multicast, .optional(.record()).switched(off: nil), "Multicast to members only"),
+        Field("qos", \.quality, .record(), "Defaults for `qos` of its ports").changed(by: .operators).since(4),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]

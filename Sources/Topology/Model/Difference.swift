@@ -36,6 +36,9 @@ package struct TopologyDifference: Sendable, Equatable {
             if key.kind == Port.kind, let before, let after, before.withoutRecords == after.withoutRecords { continue }
             add(key, before, after)
         }
+        for path in bridges where old.bridges[path]?.quality != new.bridges[path]?.quality {
+            for port in new.ports.ports(of: path) where port.peer == nil { ports.insert(port.path) }
+        }
     }
 
     package init(_ changes: [ObjectKey: ObjectChange]) {

@@ -126,6 +126,15 @@ extension RateLimit {
 
 /// What can be wrong with it.
 extension Topology {
+    /// The settings in force at a port: its own, and those of its bridge that it leaves out. Links inherit nothing.
+    package func quality(of port: Port) -> PortQuality {
+        guard port.peer == nil, let usual = bridges[port.path.device]?.quality else { return port.quality }
+        var own = port.quality
+        (own.egress, own.ingress) = (own.egress ?? usual.egress, own.ingress ?? usual.ingress)
+        (own.guarantee, own.dscp) = (own.guarantee ?? usual.guarantee, own.dscp ?? usual.dscp)
+        return own
+    }
+
     func check(_ quality: PortQuality, of port: Port, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String) {
             found.append(Problem("\(port.path) qos", reason, remedy: remedy))
@@ -158,7 +167,7 @@ extension Topology {
     /// What a host promises to machines of its own, bits a second in thousands.
     package func promised(by host: String) -> UInt64 {
         var sum: UInt64 = 0
-        for path in ports.bound(to: host).values.joined() { sum += UInt64(ports[path]?.quality.guarantee ?? 0) }
+        for path in ports.bound(to: host).values.joined() { sum += UInt64(ports[path].map(quality)?.guarantee ?? 0) }
         return sum
     }
 

@@ -166,6 +166,7 @@ tenants:
               - { through: [lab/inside, lab/outside], vlan: 10, fail: open }
               - { through: lab/ids2, direction: in, fail: closed, match: [{ protocol: tcp, destinationPort: 443 }, { etherType: ipv6 }] }
               - { through: lab/ids3, direction: out }
+      metered: { qos: { egress: 10M, dscp: 10 }, ports: [vm] }
       lab: { ports: [ids, ids2, ids3, inside, outside] }
       outside:
         ports:
