@@ -32,7 +32,8 @@ package struct ManifestReader {
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
         reader.readRoot(try YAMLReader.parse(text, file: file, isBounded: isBounded), includesLab)
         try reader.yaml.check(file)
-        for problem in reader.topology.unknownNames(besides: known) + reader.topology.problems() {
+        let problems = reader.topology.problems(besideOwnedPortsOf: known, tenants: reader.tenants, deletes: deletes)
+        for problem in reader.topology.unknownNames(besides: known) + problems {
             reader.yaml.mistake(problem)
         }
         try reader.yaml.check(file)

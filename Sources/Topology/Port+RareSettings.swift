@@ -10,6 +10,7 @@ final class RareSettings: Sendable, Equatable {
         var segment: EthernetSegment?
         var vxlan: VXLANEnd?
         var uplink: Uplink?
+        var owner: String?
     }
     let fields: Fields
 
@@ -52,6 +53,12 @@ extension Port {
     package var uplink: Uplink? {
         get { rare?.fields.uplink }
         set { change { $0.uplink = newValue } }
+    }
+
+    /// The program that manages the port, such as a container plugin; `nil`: manifests do.
+    package var owner: String? {
+        get { rare?.fields.owner }
+        set { change { $0.owner = newValue } }
     }
 
     private mutating func change(_ body: (inout RareSettings.Fields) -> Void) {

@@ -75,6 +75,8 @@ extension TopologyObject {
     package mutating func keepRecords(of current: TopologyObject?, isMoving: Bool = false) {
         if var port = self.as(Port.self), let old = current?.as(Port.self) {
             port.appliedBinding = old.appliedBinding
+            // Clients of version 0.2.0 drop the owner when they bind a port.
+            if port.owner == nil, old.owner != nil { port.owner = old.owner }
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)

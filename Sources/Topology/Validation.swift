@@ -27,6 +27,29 @@ extension Topology {
         return problems(ports: Set(ports.keys), others: Set(others), newMirrors: Set(mirrors.keys), hosts: true)
     }
 
+    /// The problems of a manifest's topology, together with the ports that have owners in a cluster: these stay.
+    ///
+    /// - Parameter deletes: whether the tenants lose their other objects, which such ports may need.
+    package func problems(besideOwnedPortsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
+        var (whole, owners): (Topology, [String: String]) = (self, [:])
+        for port in cluster.ports.values {
+            guard let owner = port.owner, tenants.contains(port.path.device.tenant) else { continue }
+            if ports[port.path] != nil {
+                return [
+                    Problem(port.path, "belongs to \(owner)", remedy: "choose another name, or delete that port first")
+                ]
+            }
+            (whole.ports[port.path], owners["\(port.path)"]) = (port, owner)
+        }
+        return whole.problems().compactMap { problem in
+            guard let owner = owners[String(problem.object.prefix { $0 != " " })] else { return problem }
+            return deletes
+                ? Problem(
+                    problem.object, "belongs to \(owner) and stays, but \(problem.reason)", remedy: problem.remedy)
+                : nil
+        }
+    }
+
     /// What a change may have made wrong: the ports and devices that it touched, their neighbors, and hosts. Takes no walk
     /// over what has nothing to do with it.
     package func problems(after change: TopologyDifference) -> [Problem] {
@@ -163,6 +186,12 @@ extension Topology {
                     Problem(
                         port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port"))
             }
+        }
+        if port.owner != nil, port.kind == .router || port.peer != nil {
+            found.append(
+                Problem(
+                    port.path, "has an owner, but no machine",
+                    remedy: "set owners only on bridges' ports that aren't linked"))
         }
         if !port.services.isEmpty { checkServices(of: port, &found) }
         if port.uplink != nil { checkUplink(of: port, &found) }

@@ -16,6 +16,7 @@ import Wire
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/StoreTests/Fixtures/objects.yaml").topology
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
+        topology.ports[try #require(PortPath("plain/quiet/b"))]?.owner = "cni"
         self.topology = topology
     }
 

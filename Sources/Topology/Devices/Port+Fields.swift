@@ -71,13 +71,15 @@ extension Port: ObjectType {
             },
         Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").only(if: \.isOfRouter).changed(
             by: .operators),
+        Field("owner", \.owner, .optional(.name), "Program that manages it, in place of `apply`").only(in: .api).since(
+            4),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
             .always(),
     ]
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
-    package var manager: String? { isMonitor ? "selvage" : nil }
+    package var manager: String? { isMonitor ? "selvage" : owner }
     package var assignedKey: UInt32? {
         get { tunnelKey }
         set { tunnelKey = newValue ?? 0 }
