@@ -5,20 +5,20 @@ import NIOCore
 import Store
 import Topology
 
-/// Who asks.
+/// The identity behind a request.
 struct Caller: Sendable {
     /// A name for the log.
     var name: String
-    /// What the caller may do; `nil`: nothing is known of it.
+    /// `nil` for an unauthenticated caller.
     var role: AccessRole?
 }
 
-/// A request that was read.
+/// A parsed request.
 struct Call: Sendable {
     var caller: Caller
     /// Parts of the path by name.
     var path: [String: String]
-    /// What stands behind the question mark; of two of one name the first.
+    /// Query parameters. The first of duplicate names wins.
     var query: [String: String]
     /// `If-Match`, without quotes.
     var ifMatch: String?
@@ -27,7 +27,7 @@ struct Call: Sendable {
     var body: ByteBuffer
     /// The body, if it is JSON. It fits the endpoint's schema.
     var json = Value.null
-    /// Whether the caller still is who it was: keys end, nodes are removed.
+    /// Whether the credentials are still valid: keys expire, and nodes are removed.
     var isStillKnown: @Sendable () -> Bool = { true }
 
     func part(_ name: String) -> String { path[name] ?? "" }
@@ -48,7 +48,7 @@ struct Call: Sendable {
         return number
     }
 
-    /// The revision that a watch goes on after; `nil` for a client that doesn't come back.
+    /// The revision after which a watch resumes; `nil` unless the client is reconnecting.
     var lastEvent: UInt64? {
         get throws(APIError) {
             guard let lastEventID, !lastEventID.isEmpty else { return nil }
@@ -66,17 +66,17 @@ struct Call: Sendable {
         }
     }
 
-    /// Makes sure that the caller may see everything, or what belongs to a tenant.
+    /// Requires read access to a tenant, or to everything for `nil`.
     func mayRead(_ tenant: String?) throws(APIError) {
         switch caller.role {
         case .operator?, .viewer?: return
         case .tenant(let own)?: if tenant == own { return }
         case nil: break
         }
-        throw .init(403, "forbidden", "You may not", "\(caller.name) may not see this")
+        throw .init(403, "forbidden", "Permission denied", "\(caller.name) may not see this")
     }
 
-    /// Makes sure that the caller may change what belongs to a tenant, or to the operator.
+    /// Requires write access to a tenant, or to operator objects for `nil`.
     func mayWrite(_ tenant: String?) throws(APIError) {
         switch caller.role {
         case .operator?: return
@@ -84,12 +84,12 @@ struct Call: Sendable {
         case .viewer?, nil: break
         }
         throw .init(
-            403, "forbidden", "You may not",
-            "\(caller.name) may not change \(tenant.map { "what belongs to tenant \($0)" } ?? "this")")
+            403, "forbidden", "Permission denied",
+            "\(caller.name) may not change \(tenant.map { "objects of tenant \($0)" } ?? "this")")
     }
 }
 
-/// What is answered.
+/// The response to a request.
 struct Reply: Sendable {
     enum Body: Sendable {
         case none
@@ -133,13 +133,13 @@ struct Reply: Sendable {
     }
 }
 
-/// One thing that can be asked: how it is found, how it is told in OpenAPI, and what does it. The document is made from what
-/// is served, so that it is true.
+/// An API operation: route, OpenAPI description and handler. The OpenAPI document is generated from the served
+/// endpoints, so the two agree.
 struct Endpoint: Sendable {
-    /// Who may ask at all; what of it is then seen or changed, the handler looks after.
+    /// The access needed to call an endpoint. Handlers check access to individual objects.
     enum Access: Sendable {
         case open
-        /// Whoever has a role.
+        /// Any caller with a role.
         case known
         case `operator`
     }
@@ -184,7 +184,7 @@ struct Endpoint: Sendable {
     var parameters: [Parameter] = []
     var body: Body?
     var answers: [Answer]
-    /// Statuses of problems that may come, besides those that every request may meet.
+    /// Error statuses besides those common to all requests.
     var problems: [Int] = []
     var handle: @Sendable (Call) async throws -> Reply
 
@@ -199,14 +199,14 @@ extension Endpoint.Parameter {
         .init(name: name, place: .path, schema: .string(), text: text)
     }
     static let stale = query(
-        "stale", .boolean, "Answer from what this node knows, without asking the cluster. Works without a quorum.")
+        "stale", .boolean, "Answer from this node's local state. Works without a quorum.")
     static let wait = query(
-        "wait", .boolean, "Answer when all nodes that are up forward by the change, or the time is over.")
-    static let waitSeconds = query("waitSeconds", .integer(1...300), "How long to wait; 10 unless said.")
+        "wait", .boolean, "Answer when all running nodes have applied the change, or on timeout.")
+    static let waitSeconds = query("waitSeconds", .integer(1...300), "Timeout in seconds. Default: 10.")
     static let lastEventID = Self(
         name: "Last-Event-ID", place: .header, schema: .integer(0...Int.max),
-        text: "The id of the last event that the client got: begin after it, whatever `revision` says.")
+        text: "The id of the last event that the client got: resume after it. Overrides `revision`.")
     static let ifMatch = Self(
         name: "If-Match", place: .header, schema: .string(pattern: "^(\"[0-9]{1,18}\"|[0-9]{1,18})$"),
-        text: "The revision that the object must have; 0: there must be none.")
+        text: "The revision that the object must have; 0: it must not exist.")
 }

@@ -6,30 +6,28 @@ import NIOCore
 import Store
 import Topology
 
-/// What a manifest leads to.
+/// The changes that a manifest causes.
 package struct PlanAnswer: Codable, Sendable {
-    /// What happens to one object.
+    /// The change to one object.
     package struct Item: Codable, Sendable {
         /// `create`, `update` or `delete`.
         package var action: String
         package var kind: String
         package var name: String
-        /// What is different, in words.
+        /// The differences as text.
         package var changes: [String]
     }
-    /// What happens, in order.
     package var items: [Item]
-    /// The revision of the topology after it, or of now in a dry run.
+    /// The topology revision after the change; the current one in a dry run.
     package var revision: UInt64
-    /// Whether it was done.
     package var applied: Bool
-    /// Who forwards by it, if that was waited for.
+    /// The nodes' progress, if the request waited.
     package var wait: WaitAnswer?
-    /// What in the manifest counted for nothing.
+    /// Describes ignored parts of the manifest.
     package var note: String?
 }
 
-/// Several objects at once: transactions, manifests, and what changes.
+/// Endpoints for several objects at once, such as transactions and manifests.
 struct ChangeEndpoints {
     let node: any NodeInterface
 
@@ -49,7 +47,7 @@ struct ChangeEndpoints {
             summary: "Change several objects: all of them, or none.", access: .known,
             parameters: [.wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.transaction),
-            answers: [.init(status: 200, text: "It was done.", schema: Schemas.change)],
+            answers: [.init(status: 200, text: "Committed.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
         ) { [node] call in
             var conditions: [Transaction.Precondition] = []
@@ -83,27 +81,27 @@ struct ChangeEndpoints {
     private var apply: Endpoint {
         Endpoint(
             method: .post, path: "/v1/apply", id: "apply", tag: "changes",
-            summary: "Make tenants what a manifest draws.", access: .known,
+            summary: "Update tenants to match a manifest.", access: .known,
             parameters: [
-                .query("dryRun", .boolean, "Only tell what would happen."),
+                .query("dryRun", .boolean, "Show the changes without applying them."),
                 .query("dry-run", .boolean, "Another name of `dryRun`."),
-                .query("keep", .boolean, "Devices and ports that the manifest does not draw stay."),
+                .query("keep", .boolean, "Keep devices and ports that the manifest omits."),
                 .query(
                     "lab", .boolean,
-                    "The manifest's lab part counts, and tenants that it does not draw go: for whoever runs a lab."),
-                .query("file", .string(), "How to call the manifest in errors."), .wait, .waitSeconds,
+                    "For labs: apply the lab section, and delete tenants that the manifest omits."),
+                .query("file", .string(), "The manifest's name in errors."), .wait, .waitSeconds,
             ], body: .init(type: "application/yaml", schema: .string()),
             answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
             problems: [409, 422, 503]
         ) { [node] call in
-            // Who may change nothing need not have a manifest read.
+            // Refuse viewers before parsing the manifest.
             if case .viewer? = call.caller.role { try call.mayWrite(nil) }
             guard let text = String(validating: call.body.readableBytesView, as: UTF8.self) else {
                 throw APIError.badRequest("the manifest is not text")
             }
             let dryRun = try call.flag("dryRun") || call.flag("dry-run")
             let keep = try call.flag("keep")
-            // What changed between plan and deed makes a new plan.
+            // Plan again if the topology changed before the commit.
             for attempt in 0... {
                 try await node.replica.barrier()
                 let state = node.replica.state
@@ -147,7 +145,7 @@ struct ChangeEndpoints {
                 text, file: file, known: state.topology, includesLab: isLab, deletes: !keep && !isLab)
         } catch {
             throw APIError(
-                422, "invalid", "The manifest is not right", "\(error)",
+                422, "invalid", "Invalid manifest", "\(error)",
                 problems: error.items.map {
                     Problem(
                         "\(file):\($0.line):\($0.column): \($0.object)", $0.reason, remedy: $0.remedy)
@@ -165,14 +163,14 @@ struct ChangeEndpoints {
         }
         let note =
             manifest.lab == nil || isLab
-            ? nil : "the lab part is for selvage lab: its hosts and machines count for nothing here"
+            ? nil : "the lab part is for selvage lab: its hosts and machines are ignored here"
         return (plan, note)
     }
 
     private var export: Endpoint {
         Endpoint(
             method: .get, path: "/v1/export", id: "export", tag: "changes",
-            summary: "The topology as a manifest that makes it again.", access: .known,
+            summary: "The topology as a manifest that recreates it.", access: .known,
             parameters: [.query("tenant", .string(), "Only this tenant's devices."), .stale],
             answers: [.init(status: 200, text: "A manifest.", type: "application/yaml", schema: .any)],
             problems: [503]

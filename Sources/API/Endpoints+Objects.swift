@@ -5,18 +5,18 @@ import Topology
 
 /// One page of a list.
 struct Page: Encodable {
-    /// The revision of the topology that it is of.
+    /// The topology revision of this page.
     var revision: UInt64
     var items: [Value]
-    /// Where the next page goes on; none: this was the last.
+    /// The cursor for the next page; `nil` on the last.
     var next: String?
 }
 
-/// What a change came to.
+/// The result of a change.
 package struct ChangeAnswer: Codable, Sendable {
-    /// The revision of the topology after it.
+    /// The topology revision after the change.
     package var revision: UInt64
-    /// Who forwards by it, if that was waited for.
+    /// The nodes' progress, if the request waited.
     package var wait: WaitAnswer?
 }
 
@@ -48,7 +48,7 @@ struct ObjectEndpoints {
         return node.replica.state
     }
 
-    /// Has a change made; returns its revision.
+    /// Submits a change and returns its revision.
     static func submit(
         _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition],
         _ node: any NodeInterface
@@ -70,15 +70,15 @@ struct ObjectEndpoints {
 
     private func list(_ kind: ObjectKind) -> Endpoint {
         var parameters: [Endpoint.Parameter] = [
-            .query("limit", .integer(1...5000), "Objects in one answer; 500 unless said."),
+            .query("limit", .integer(1...5000), "Objects per page. Default: 500."),
             .query(
                 "after", .name(kind.naming.rawValue),
-                "Go on behind the object of this name: `next` of the page before."), .stale,
+                "Continue after this name: `next` of the previous page."), .stale,
         ]
         // Version 0.2.0 of the command sends these whatever it lists.
-        let ignored = "Taken, and of no effect on \(kind.plural)."
+        let ignored = "Accepted but ignored for \(kind.plural)."
         let filters: [Endpoint.Parameter] = [
-            .query("tenant", .string(), kind.naming == .plain ? ignored : "Only what belongs to this tenant."),
+            .query("tenant", .string(), kind.naming == .plain ? ignored : "Only this tenant's objects."),
             .query(
                 "device", .string(), kind.naming == .ofDevice ? "Only ports of this device, `tenant/device`." : ignored),
             .query("host", .string(), kind.naming == .ofDevice ? "Only ports on this host." : ignored),
@@ -92,7 +92,8 @@ struct ObjectEndpoints {
             let limit = try call.number("limit", 1...5000) ?? 500
             if case .tenant(let own)? = call.caller.role, call.query["tenant"] != own {
                 throw APIError(
-                    403, "forbidden", "You may not", "\(call.caller.name) sees tenant \(own) only: say tenant=\(own)")
+                    403, "forbidden", "Permission denied",
+                    "\(call.caller.name) sees tenant \(own) only: set tenant=\(own)")
             }
             if kind.naming == .plain { try call.mayRead(nil) }
             let state = try await ObjectEndpoints.state(call, node)
@@ -151,10 +152,10 @@ struct ObjectEndpoints {
     private func create(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
             method: .post, path: "/v1/\(kind.plural)", id: "create-\(kind.name)", tag: kind.plural,
-            summary: "Make a \(kind.name) that is not there yet.", access: .known,
+            summary: "Create a \(kind.name).", access: .known,
             parameters: [.wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.object(kind)),
-            answers: [.init(status: 201, text: "It was made.", schema: Schemas.object(kind))],
+            answers: [.init(status: 201, text: "Created.", schema: Schemas.object(kind))],
             problems: [409, 422, 503]
         ) { [node] call in
             let name = call.json["name"]?.text
@@ -176,16 +177,16 @@ struct ObjectEndpoints {
         }
         return Endpoint(
             method: .put, path: kind.path, id: "put-\(kind.name)", tag: kind.plural,
-            summary: "Make a \(kind.name), or replace it.", access: .known, parameters: parameters,
+            summary: "Create or replace a \(kind.name).", access: .known, parameters: parameters,
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [
-                .init(status: 200, text: "It is so now.", schema: Schemas.object(kind)),
-                .init(status: 201, text: "It was made.", schema: Schemas.object(kind)),
+                .init(status: 200, text: "Saved.", schema: Schemas.object(kind)),
+                .init(status: 201, text: "Created.", schema: Schemas.object(kind)),
             ], problems: [404, 409, 412, 422, 503]
         ) { [node] call in
             let key = try kind.key(call)
             if let name = call.json["name"]?.text, name != key.name {
-                throw APIError.invalid(key.name, "the body is of \(name)", "leave name out, or say \(key.name)")
+                throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
             }
             let condition = try ObjectEndpoints.condition(key, call)
             let isNew = node.replica.state.version(of: key) == nil
@@ -208,7 +209,7 @@ struct ObjectEndpoints {
         let object = try call.object(key, from: call.json, node.replica.state.topology)
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
-            // What the caller said must be so is a precondition; that it must not be there yet is not.
+            // Only `If-Match` counts as a precondition; an object that already exists is a conflict.
             if error.type == "conflict", call.ifMatch != nil {
                 throw APIError(412, error.type, error.title, error.detail, problems: error.problems)
             }
@@ -218,7 +219,7 @@ struct ObjectEndpoints {
         return try reply(key, node.replica.state, status, waited, caller: call.caller)
     }
 
-    /// What a device can't be taken away with, in words; `nil` when it is empty.
+    /// Describes the ports that block a device's deletion; `nil` if there are none.
     private static func ports(of key: ObjectKey, _ state: ClusterState) -> String? {
         let monitors = state.topology.monitors(on: key)
         let names = state.topology.parts(of: key).filter { !monitors.contains($0) }.map(\.ownName)
@@ -227,7 +228,7 @@ struct ObjectEndpoints {
         return "\(names.count) port\(names.count == 1 ? "" : "s"): \(listed)"
     }
 
-    /// Takes an object away, with what the cluster has made of it: that may come and go meanwhile.
+    /// Deletes an object and its cluster-created dependents, which may change concurrently.
     private static func delete(
         _ key: ObjectKey, _ call: Call, _ cascade: Bool, _ conditions: [Transaction.Precondition],
         _ node: any NodeInterface
@@ -235,7 +236,7 @@ struct ObjectEndpoints {
         for _ in 0..<3 {
             let operations = try call.deletion(of: key, cascade: cascade, node.replica.state.topology)
             do { return try await submit(operations, conditions, node) } catch {
-                // What it was refused by is known here by now.
+                // The local replica now has the state that caused the refusal.
                 let now = try call.deletion(of: key, cascade: cascade, node.replica.state.topology)
                 if now.count == operations.count { throw error }
             }
@@ -250,9 +251,9 @@ struct ObjectEndpoints {
             summary: "Take a \(kind.name) away.", access: .known,
             parameters: kind.parameters + [
                 .query(
-                    "cascade", .boolean, "Also take away what can't be without it: ports, and the other ends of links."),
+                    "cascade", .boolean, "Also delete dependent objects: ports, and the other ends of links."),
                 .ifMatch, .wait, .waitSeconds,
-            ], answers: [.init(status: 200, text: "It is gone.", schema: Schemas.change)],
+            ], answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)],
             problems: [404, 409, 412, 422, 503]
         ) { [node] call in
             let key = try kind.key(call)

@@ -3,10 +3,10 @@ import Fields
 import Store
 import Topology
 
-/// Single rules of chains: changed in their place, so that who changes one need not say the others.
+/// Edits single rules in place, so that clients needn't send the whole chain.
 struct RuleEndpoints {
     let node: any NodeInterface
-    /// How often a change is made anew that met another of the same chain.
+    /// Maximum attempts when changes to one chain conflict.
     private static let attempts = 16
 
     var all: [Endpoint] { [put, delete] }
@@ -21,17 +21,17 @@ struct RuleEndpoints {
             summary: "Change a rule of a chain in its place, or add one.", access: .known,
             parameters: RuleEndpoints.parameters + [
                 .query(
-                    "before", .string(), "The rule to put it before; where it is unless said, a new one at the end."),
+                    "before", .string(), "Insert before this rule. Default: keep the position, or append a new rule."),
                 .wait, .waitSeconds,
             ],
             body: .init(type: "application/json", schema: Form<Rule>.record().schema),
-            answers: [.init(status: 200, text: "It is so now.", schema: Schemas.change)],
+            answers: [.init(status: 200, text: "Saved.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
         ) { [node] call in
             let id = call.part("rule")
             var body = call.json
             if let said = body["id"]?.text, said != id {
-                throw APIError.invalid(id, "the body is of rule \(said)", "leave id out, or say \(id)")
+                throw APIError.invalid(id, "the body names rule \(said)", "leave id out, or use \(id)")
             }
             body["id"] = .string(id)
             let before = call.query["before"]
@@ -60,9 +60,9 @@ struct RuleEndpoints {
     private var delete: Endpoint {
         Endpoint(
             method: .delete, path: "/v1/chains/{tenant}/{name}/rules/{rule}", id: "delete-rule", tag: "chains",
-            summary: "Take a rule out of a chain.", access: .known,
+            summary: "Delete a rule from a chain.", access: .known,
             parameters: RuleEndpoints.parameters + [.wait, .waitSeconds],
-            answers: [.init(status: 200, text: "It is gone.", schema: Schemas.change)], problems: [404, 409, 422, 503]
+            answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)], problems: [404, 409, 422, 503]
         ) { [node] call in
             let id = call.part("rule")
             return try await RuleEndpoints.change(call, node) { chain throws(APIError) in
@@ -74,7 +74,7 @@ struct RuleEndpoints {
         }
     }
 
-    /// Changes a chain as it is when the change is made: what another changes meanwhile stays.
+    /// Edits the latest version of a chain, preserving concurrent changes.
     private static func change(
         _ call: Call, _ node: any NodeInterface, _ body: (inout Chain) throws(APIError) -> Void
     ) async throws -> Reply {

@@ -1,21 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 
-/// How a member of a pool is.
+/// The status of a pool member.
 package struct MemberAnswer: Codable, Sendable, Equatable {
-    /// How it is as seen from a router behind whose addresses it is.
+    /// The member's status as seen from one router that uses the pool.
     package struct View: Codable, Sendable, Equatable {
         package var router: String
-        /// `up` or `down`; `unknown` while it was not checked, or is not.
+        /// `up` or `down`; `unknown` before the first check or without checks.
         package var health: String
-        /// What the last checks found.
+        /// The result of the last checks.
         package var reason: String?
-        /// Since when it is up or down.
+        /// The time of the last change of health.
         package var since: String?
-        /// Connections that it has.
         package var connections: Int
 
-        /// Made by the node.
         package init(router: String, health: String, reason: String?, since: String?, connections: Int) {
             self.router = router
             self.health = health
@@ -27,10 +25,9 @@ package struct MemberAnswer: Codable, Sendable, Equatable {
 
     /// The member, as the pool has it.
     package var member: Value
-    /// How it is, by router.
+    /// One per router.
     package var views: [View]
 
-    /// Made by the node.
     package init(member: Value, views: [View]) {
         self.member = member
         self.views = views

@@ -2,7 +2,7 @@
 import Fields
 import Topology
 
-/// What the API's JSON looks like.
+/// The JSON schemas of the API.
 enum Schemas {
     typealias Property = Schema.Property
     private static let revision = Schema.integer(0...Int.max)
@@ -11,8 +11,8 @@ enum Schemas {
     static func object(_ kind: ObjectKind) -> Schema {
         let common = [
             Property("name", .name(kind.naming.rawValue), "`\(kind.naming.parts.joined(separator: "/"))`."),
-            Property("created", revision, "The revision that created it. Not read."),
-            Property("revision", revision, "The revision that changed it last. Not read: use If-Match."),
+            Property("created", revision, "The revision that created it. Ignored in requests."),
+            Property("revision", revision, "The revision that changed it last. Ignored in requests: use If-Match."),
         ]
         return .named(kind.title, kind.type.keys.properties + common)
     }
@@ -23,7 +23,7 @@ enum Schemas {
             [
                 Property("revision", revision, required: true, "The revision of the topology."),
                 Property("items", .array(object(kind)), required: true, "In order of name."),
-                Property("next", .string(), "Where the next page goes on; none: this was the last."),
+                Property("next", .string(), "The cursor for the next page; absent on the last."),
             ])
     }
 
@@ -31,15 +31,16 @@ enum Schemas {
         "Wait",
         [
             Property("revision", revision, required: true, "The revision."),
-            Property("applied", .array(.string()), required: true, "Nodes that forward by it."),
-            Property("lagging", .array(.string()), required: true, "Nodes that are up and did not do so in time."),
+            Property("applied", .array(.string()), required: true, "Nodes that applied the change."),
+            Property(
+                "lagging", .array(.string()), required: true, "Running nodes that didn't apply the change in time."),
             Property("unreachable", .array(.string()), required: true, "Nodes that can't be reached."),
         ])
     static let change = Schema.named(
         "Change",
         [
-            Property("revision", revision, required: true, "The revision of the topology after it."),
-            Property("wait", wait, "Who forwards by it, if that was waited for."),
+            Property("revision", revision, required: true, "The revision of the topology after the change."),
+            Property("wait", wait, "The nodes' progress, if the request waited."),
         ])
 
     private static func reference(_ extra: [Property]) -> [Property] {
@@ -58,7 +59,7 @@ enum Schemas {
                         "Precondition",
                         reference([
                             Property("revision", revision, required: true, "The revision that it must have; 0: none.")
-                        ]))), "What must hold."),
+                        ]))), "Preconditions."),
             Property(
                 "operations",
                 .array(
@@ -66,10 +67,11 @@ enum Schemas {
                         "Operation",
                         reference(
                             [
-                                Property("action", .string(values: ["put", "delete"]), required: true, "What to do."),
-                                Property("cascade", .boolean, "Of a deletion: also what can't be without it."),
+                                Property(
+                                    "action", .string(values: ["put", "delete"]), required: true, "The operation."),
+                                Property("cascade", .boolean, "For deletions: also delete dependent objects."),
                             ] + ObjectKind.all.map { Property($0.identifier, object($0), "The \($0.words) to put.") }))),
-                required: true, "What to do, in order: all of it, or nothing."),
+                required: true, "Operations, applied in order and atomically."),
         ])
 
     static let plan = Schema.named(
@@ -84,13 +86,14 @@ enum Schemas {
                             Property(
                                 "action", .string(values: ["create", "update", "delete"]), required: true,
                                 "What happens."),
-                            Property("changes", .array(.string()), required: true, "What is different, in words."),
+                            Property("changes", .array(.string()), required: true, "The differences as text."),
                         ]))), required: true, "What happens, in order."),
             Property(
-                "revision", revision, required: true, "The revision of the topology after it, or of now in a dry run."),
-            Property("applied", .boolean, required: true, "Whether it was done."),
-            Property("wait", wait, "Who forwards by it, if that was waited for."),
-            Property("note", .string(), "What in the manifest counted for nothing."),
+                "revision", revision, required: true,
+                "The revision of the topology after the change; the current one in a dry run."),
+            Property("applied", .boolean, required: true, "Whether the plan was applied."),
+            Property("wait", wait, "The nodes' progress, if the request waited."),
+            Property("note", .string(), "Describes ignored parts of the manifest."),
         ])
 
     static let problem = Schema.named(
@@ -99,15 +102,15 @@ enum Schemas {
             Property("type", .string(format: "uri"), required: true, "Names the kind of problem."),
             Property("title", .string(), required: true, "The kind in words."),
             Property("status", .integer(400...599), required: true, "The HTTP status."),
-            Property("detail", .string(), required: true, "What happened this time."),
+            Property("detail", .string(), required: true, "Details of this occurrence."),
             Property(
                 "problems",
                 .array(
                     .object([
                         Property("object", .string(), required: true, "Which object."),
-                        Property("reason", .string(), required: true, "What is wrong with it."),
-                        Property("remedy", .string(), required: true, "What to do."),
-                    ])), "What is wrong with which object."),
+                        Property("reason", .string(), required: true, "The reason for the error."),
+                        Property("remedy", .string(), required: true, "The suggested fix."),
+                    ])), "Errors by object."),
         ])
 
     static let tokenRequest = Schema.named(

@@ -4,10 +4,9 @@ import ArgumentParser
 import Fields
 import Foundation
 
-/// What a hypervisor's hooks call when a machine starts, stops or moves.
+/// Shared code of the commands that hypervisor hooks call when a machine starts, stops or moves.
 private enum Binding {
-    /// Reads a port, changes it, and writes it back; what somebody else changed meanwhile is not undone. A host that learned the
-    /// machine's MAC meanwhile is nobody else.
+    /// Reads, edits and writes a port without overwriting concurrent changes. A newly learned MAC isn't a conflict.
     static func change(
         _ name: String, _ client: ClientOptions, _ query: [(String, String)],
         _ body: (inout Value) throws -> Void
@@ -36,7 +35,7 @@ private enum Binding {
         }
     }
 
-    /// Tells why a port is not at work on its host, if it is not.
+    /// Prints the reason if a port isn't active on its host.
     static func noteProblem(of port: String, on host: String, _ client: ClientOptions) async {
         let status = try? await client.ask { try await $0.ask(Questions.status, host: host) }
         guard let problem = status?.ports.first(where: { $0.port == port })?.problem else { return }
@@ -74,7 +73,7 @@ struct BindCommand: AsyncParsableCommand {
 /// `selvage unbind`.
 struct UnbindCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "unbind", abstract: "Take a port off its interface.",
+        commandName: "unbind", abstract: "Unbind a port from its interface.",
         discussion: "For hooks of hypervisors: when a machine has stopped.\n\n" + ExitStatus.help)
     @OptionGroup var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
@@ -103,7 +102,7 @@ struct MigrateCommand: AsyncParsableCommand {
         commandName: "migrate", abstract: "Move a port to another host, its connections with it.",
         discussion: """
             The other host knows the connections before the port moves; then every host that has flows to the port sends
-            them there. No gratuitous ARP is needed. Returns when all nodes that are up forward by it.
+            them there. No gratuitous ARP is needed. Returns when all running nodes have applied the change.
 
             Call it when the machine has stopped at the old host and is about to go on at the new one. The interface there
             may come later.
@@ -113,7 +112,7 @@ struct MigrateCommand: AsyncParsableCommand {
     @Option(help: "Seconds to wait at most.") var waitSeconds = 10
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Argument(help: "The host that it moves to.") var host: String
-    @Option(help: "The interface there, where it has another name.") var interface: String?
+    @Option(help: "The interface on the new host, if its name differs.") var interface: String?
 
     func run() async throws {
         try await reporting {
@@ -139,11 +138,11 @@ struct MigrateCommand: AsyncParsableCommand {
         }
     }
 
-    /// Waits until the host knows what the node that is asked knows.
+    /// Waits until the host has caught up with the queried node.
     private func waitForState() async throws {
         for _ in 0..<30 {
             let known = try? await client.ask { try await $0.ask(Questions.replication, host: host) }
-            // A host that can't be reached may still be bound to: the interface counts when it is there.
+            // Binding to an unreachable host is allowed: it takes effect when the interface appears.
             guard let known else { return }
             if known.peers.allSatisfy({ $0.missing == 0 && $0.backlog == 0 }) { return }
             try await Task.sleep(for: .milliseconds(100))

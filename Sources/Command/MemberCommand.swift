@@ -10,12 +10,12 @@ import Wire
 struct MemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "member",
-        abstract: "Show how the members of a pool are, set what one takes, add one or take one out.",
+        abstract: "Show, change, add or remove the members of a pool.",
         discussion: """
             TCP connections stay where they are when a member drains, goes down or gets another weight; a member that is removed
             loses its own.
 
-            CONFIGURED is what --state sets, HEALTH what checks of the member find. It gets new connections only while
+            CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while
             CONFIGURED is up and HEALTH isn't down.
 
               selvage member shop/www
@@ -31,20 +31,20 @@ struct MemberCommand: AsyncParsableCommand {
     @Argument(help: "The pool, as tenant/pool.") var pool: String
     @Argument(
         help:
-            "The member: its address, with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). All are shown without."
+            "The member: its address, with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
     )
     var address: String?
-    @Option(help: "up, drain (only clients that come back to it) or down (nothing new).") var state: String?
+    @Option(help: "up, drain (only sticky clients) or down (no new connections).") var state: String?
     @Option(help: "Its share, 0 to \(PoolMember.largestWeight).") var weight: Int?
-    @Flag(help: "It is not in the pool yet.") var add = false
-    @Flag(help: "Take it out of the pool.") var remove = false
+    @Flag(help: "Add the member to the pool.") var add = false
+    @Flag(help: "Remove the member from the pool.") var remove = false
 
     func validate() throws {
         if add, remove { throw ValidationError("--add and --remove exclude each other") }
         let isChange = add || remove || state != nil || weight != nil
         if address == nil, isChange { throw ValidationError("name the member, as in 10.0.1.12:8080") }
         if address != nil, !isChange {
-            throw ValidationError("there is nothing to set: say --state, --weight, --add or --remove")
+            throw ValidationError("there is nothing to set: pass --state, --weight, --add or --remove")
         }
         if remove, state != nil || weight != nil {
             throw ValidationError("a member that is taken out has no state and no weight")
@@ -78,7 +78,7 @@ struct MemberCommand: AsyncParsableCommand {
         }
     }
 
-    /// How many members new clients may come to.
+    /// Summarizes how many members accept new clients.
     static func summary(_ members: [MemberAnswer]) -> String {
         let serving = members.count { one in
             (one.member["state"]?.text ?? "up") == "up" && one.member["weight"] != .integer(0)

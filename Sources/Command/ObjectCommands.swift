@@ -5,14 +5,14 @@ import Foundation
 import Manifest
 import Topology
 
-/// Waiting for the nodes, as several commands offer it.
+/// The `--wait` options that several commands share.
 struct WaitOptions: ParsableArguments {
-    @Flag(help: "Return when all nodes that are up forward by the change.") var wait = false
+    @Flag(help: "Return when all running nodes have applied the change.") var wait = false
     @Option(help: "Seconds to wait at most.") var waitSeconds = 10
 
     var query: [(String, String)] { wait ? [("wait", "true"), ("waitSeconds", "\(waitSeconds)")] : [] }
 
-    /// Says who has not done so; a failure when somebody lags.
+    /// Reports the nodes that haven't applied the change. Throws if a node lags.
     func report(_ answer: WaitAnswer?) throws {
         guard let answer else { return }
         if !answer.unreachable.isEmpty { note("not reachable: \(answer.unreachable.joined(separator: ", "))") }
@@ -27,10 +27,10 @@ struct WaitOptions: ParsableArguments {
 /// `selvage apply`.
 struct ApplyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Make tenants what a manifest draws.",
+        commandName: "apply", abstract: "Update tenants to match a manifest.",
         discussion: """
-            Devices and ports of the tenants in the manifest become exactly what it says; other tenants stay as they are, and
-            so do hosts and zones that it does not name. All of it happens, or nothing. Applying it again changes nothing.
+            Devices and ports of the tenants in the manifest are updated to match it; other tenants stay as they are, and
+            so do hosts and zones that it does not name. The change is atomic. Applying it again changes nothing.
 
               selvage apply network.yaml --dry-run
               selvage apply network.yaml --wait
@@ -41,8 +41,8 @@ struct ApplyCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
-    @Flag(help: "Only tell what would happen.") var dryRun = false
-    @Flag(help: "Devices and ports that the manifest does not draw stay.") var keep = false
+    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
 
     func run() async throws {
         try await reporting {
@@ -56,12 +56,12 @@ struct ApplyCommand: AsyncParsableCommand {
 /// `selvage diff`.
 struct DiffCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "diff", abstract: "Tell what applying a manifest would change.",
+        commandName: "diff", abstract: "Show the changes that a manifest would make.",
         discussion: "Exit status 0 when nothing would change, 1 when something would.")
     @OptionGroup var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
-    @Flag(help: "Devices and ports that the manifest does not draw stay.") var keep = false
+    @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
 
     func run() async throws {
         try await reporting {
@@ -86,10 +86,10 @@ struct GetCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
     @Argument(help: "The kind.") var kind: String
     @Argument(help: "The object, as tenant/device/port, tenant/device or a name.") var name: String?
-    @Option(help: "Only what belongs to this tenant.") var tenant: String?
+    @Option(help: "Only this tenant's objects.") var tenant: String?
     @Option(help: "Only ports of this device.") var device: String?
     @Option(help: "Only ports on this host.") var host: String?
-    @Flag(help: "What the node knows, without asking the cluster: works without a quorum.") var stale = false
+    @Flag(help: "Read the node's local state: works without a quorum.") var stale = false
 
     func run() async throws {
         if kind == "node" || kind == "nodes" {
@@ -121,11 +121,11 @@ struct GetCommand: AsyncParsableCommand {
 /// `selvage describe`.
 struct DescribeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "describe", abstract: "Show one object with what belongs to it.")
+        commandName: "describe", abstract: "Show one object and its related objects.")
     @OptionGroup var client: ClientOptions
     @Argument(help: "The kind.") var kind: String
     @Argument(help: "The object.") var name: String
-    @Flag(help: "What the node knows, without asking the cluster.") var stale = false
+    @Flag(help: "Read the node's local state.") var stale = false
 
     func run() async throws {
         try await reporting {
@@ -147,12 +147,12 @@ struct DescribeCommand: AsyncParsableCommand {
 /// `selvage delete`.
 struct DeleteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "delete", abstract: "Take an object away.", discussion: ExitStatus.help)
+        commandName: "delete", abstract: "Delete an object.", discussion: ExitStatus.help)
     @OptionGroup var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
     @Argument(help: "The kind.") var kind: String
     @Argument(help: "The object.") var name: String
-    @Flag(help: "Also what can't be without it: ports, and the other ends of links.") var cascade = false
+    @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
 
     func run() async throws {
         try await reporting {
@@ -171,10 +171,10 @@ struct DeleteCommand: AsyncParsableCommand {
 /// `selvage export`.
 struct ExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Print the topology as a manifest that makes it again.")
+        commandName: "export", abstract: "Print the topology as a manifest that recreates it.")
     @OptionGroup var client: ClientOptions
     @Option(help: "Only this tenant's devices.") var tenant: String?
-    @Flag(help: "What the node knows, without asking the cluster.") var stale = false
+    @Flag(help: "Read the node's local state.") var stale = false
 
     func run() async throws {
         try await reporting {
@@ -190,15 +190,15 @@ struct ExportCommand: AsyncParsableCommand {
 /// `selvage watch`.
 struct WatchCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "watch", abstract: "Print what changes, as it changes.",
+        commandName: "watch", abstract: "Print changes as they happen.",
         discussion:
             "Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there."
     )
     @OptionGroup var client: ClientOptions
-    @Option(help: "Begin after this revision; with now unless said.") var revision: UInt64?
+    @Option(help: "Start after this revision. Default: the current one.") var revision: UInt64?
     @Option(help: "Only objects of this kind.") var kind: String?
-    @Option(help: "Only what belongs to this tenant.") var tenant: String?
-    @Option(name: .shortAndLong, help: "How to show it: table or json (one object a line).") var output = OutputFormat
+    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @Option(name: .shortAndLong, help: "Output format: table or json (one object a line).") var output = OutputFormat
         .table
 
     func run() async throws {
@@ -241,14 +241,14 @@ struct WatchCommand: AsyncParsableCommand {
             if output == .json { return say(data) }
             let object = try JSONSerialization.jsonObject(with: Data(data.utf8)) as? [String: Any] ?? [:]
             let sign = fields["event"] == "put" ? "~" : "-"
-            // Nodes of version 0.2 tell the revision by the event's id only.
+            // Nodes of version 0.2 send the revision only as the event's id.
             let revision = object["revision"].map { "\($0)" } ?? fields["id"] ?? "?"
             say("\(revision)  \(sign) \(object["kind"] ?? "") \(object["name"] ?? "")")
         default: break
         }
     }
 
-    /// A line at once, whatever standard output is.
+    /// Writes a line unbuffered, even to a pipe or file.
     private func say(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
 
@@ -263,7 +263,7 @@ enum Objects {
         return kind
     }
 
-    /// A name as it must be of such objects.
+    /// Validates a name for a kind of object.
     static func name(_ text: String, of kind: ObjectKind) throws -> String {
         if ObjectKey(kind, text) != nil { return text }
         let form =

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// What JSON may look like, as OpenAPI tells it and as requests are checked.
+/// A JSON schema, used both for OpenAPI and to validate requests.
 package indirect enum Schema: Sendable {
-    /// A text; `values` narrows it, `format` and `pattern` only tell.
+    /// `values` is enforced; `format` and `pattern` are only documentation.
     case string(format: String? = nil, values: [String]? = nil, minLength: Int? = nil, pattern: String? = nil)
     case integer(ClosedRange<Int>? = nil)
     case number
     case boolean
-    /// Things in order.
     case array(Schema)
     /// Any names with values of one kind.
     case map(Schema)
@@ -31,7 +30,7 @@ package indirect enum Schema: Sendable {
         }
     }
 
-    /// As OpenAPI 3.1, collecting what is named.
+    /// Converts to OpenAPI 3.1 and collects the named schemas.
     package func json(_ named: inout [String: Value]) -> Value {
         switch self {
         case .string(let format, let values, let minLength, let pattern):
@@ -78,7 +77,7 @@ package indirect enum Schema: Sendable {
         return .object(object)
     }
 
-    /// Why a value is not of this kind; `nil` when it is. A name that is not known is a mistake, not to be passed over.
+    /// The reason why a value violates the schema, or `nil`. Unknown properties are errors.
     package func problem(_ value: Value, at place: String = "") -> String? {
         let here = place.isEmpty ? "the body" : place
         switch (self, value.content) {
@@ -122,7 +121,7 @@ package indirect enum Schema: Sendable {
         }
     }
 
-    /// Why the text of a parameter is not of this kind; `nil` when it is.
+    /// The reason why a parameter's text violates the schema, or `nil`.
     package func problem(text: String, at place: String) -> String? {
         let value: Value? =
             switch self {
@@ -130,7 +129,7 @@ package indirect enum Schema: Sendable {
             case .integer: Int(text).map { Value.integer($0) }
             default: .string(text)
             }
-        guard let value else { return "\(place) is \"\(text)\": it is to be \(word)" }
+        guard let value else { return "\(place) is \"\(text)\": it must be \(word)" }
         return problem(value, at: place)
     }
 
@@ -148,13 +147,13 @@ package indirect enum Schema: Sendable {
 }
 
 extension Schema {
-    /// A name of so many parts: `isValidName`, told as a pattern.
+    /// The pattern for a name with `parts` components; mirrors `isValidName`.
     package static func name(_ parts: Int) -> Schema {
         .string(
             pattern: "^" + Array(repeating: "[0-9A-Za-z][0-9A-Za-z._-]{0,62}", count: parts).joined(separator: "/")
                 + "$")
     }
-    /// What a key or a certificate allows.
+    /// The role of a key or certificate.
     package static let role = Schema.string(pattern: "^(viewer|operator|tenant:[0-9A-Za-z][0-9A-Za-z._-]{0,62})$")
     /// Bytes as hexadecimal digits.
     package static let hexadecimal = Schema.string(pattern: "^([0-9a-f]{2})+$")

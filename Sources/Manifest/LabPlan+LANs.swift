@@ -5,23 +5,22 @@ import Wire
 
 /// Networks outside that bridges reach by ports of their own.
 extension LabPlan {
-    /// A switch that is not ours, and who is at it.
+    /// An external switch and its stations.
     package struct LAN: Sendable, Equatable {
         /// Ports whose interfaces have a cable to it.
         package var ports: [PortPath] = []
         /// Stations by name: their addresses without a tag, and in VLANs.
         package var stations: [String: Machine] = [:]
 
-        /// A switch that nobody is at.
         package init() {}
     }
 
-    /// What a station is called among machines.
+    /// A station's path among the machines.
     package static func station(_ name: String) -> PortPath {
         PortPath(device: DevicePath(tenant: "lab", name: "lan"), name: name)
     }
 
-    /// What a machine, the server outside or a station is called in a manifest.
+    /// The manifest name of a machine, a station or the external server.
     package static func name(of path: PortPath) -> String {
         path == outside ? "outside" : path.device == station("").device ? path.name : path.description
     }
@@ -48,7 +47,7 @@ extension ManifestReader {
                             case .exterior = port.attachment
                         else {
                             yaml.mistake(
-                                item, entry.key, "\(text) is no port that is bound", "name one with host and interface")
+                                item, entry.key, "\(text) isn't a bound port", "name one with host and interface")
                             continue
                         }
                         lan.ports.append(path)

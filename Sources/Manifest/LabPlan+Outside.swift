@@ -3,9 +3,9 @@ import Fields
 import Topology
 import Wire
 
-/// What a lab has for the world beyond uplinks.
+/// The lab's network beyond the uplinks.
 extension LabPlan {
-    /// A server somewhere, and routers of others on the way there.
+    /// An external server and the routers that lead to it.
     package struct Outside: Sendable, Equatable {
         /// Addresses of the server.
         package var addresses: [InterfaceAddress] = []
@@ -13,40 +13,37 @@ extension LabPlan {
 
         /// The server's autonomous system (RFC 5398).
         package static let system: UInt32 = 64500
-        /// Networks by which server and routers know each other: the server is the last of each, routers are in their order.
+        /// The networks between server and routers. Routers are numbered in order, and the server comes last.
         package static let exchange = [
             InterfaceAddress(IPAddress(IPv4Address(bits: 0x647f_0000)), length: 24),
             InterfaceAddress(IPAddress(high: 0xfd00_5e1f_0000_00ff, low: 0, family: .ipv6), length: 64),
         ]
 
-        /// Names of what is there.
         package var names: [String] { ["outside"] + routers.keys.sorted() }
 
         package init() {}
     }
 
-    /// A router of somebody else's.
+    /// An external router.
     package struct Router: Sendable, Equatable {
         /// The program that speaks BGP for it.
         package enum Daemon: String, Sendable, CaseIterable {
             /// BIRD 2.
             case bird
             case frr
-            /// GoBGP, with BIRD to tell the kernel what it decides.
+            /// GoBGP, with BIRD to install its routes in the kernel.
             case gobgp
         }
 
-        /// What speaks for it.
         package var daemon = Daemon.bird
         package var system: UInt32
-        /// Its addresses by the uplink on the other end of each cable.
+        /// The addresses by the uplink on the other end of each cable.
         package var links: [PortPath: [InterfaceAddress]] = [:]
 
-        /// A router without cables.
         package init(system: UInt32) { self.system = system }
     }
 
-    /// What the server is called among machines.
+    /// The server's path among the machines.
     package static let outside = PortPath(device: DevicePath(tenant: "lab", name: "outside"), name: "server")
 }
 

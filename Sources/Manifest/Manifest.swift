@@ -2,23 +2,22 @@
 import Topology
 import Wire
 
-/// A manifest that was read and found right: the topology that it draws, and the lab that it may describe.
+/// A validated manifest: a topology and an optional lab.
 package struct Manifest: Sendable {
     /// File name as given.
     package var file: String
-    /// What it draws. Revision 0, tunnel keys assigned.
+    /// Has revision 0 and assigned tunnel keys.
     package var topology: Topology
     /// The `lab` part; `nil` when the file has none.
     package var lab: LabPlan?
-    /// Tenants that the file draws.
     package var tenants: Set<String> = []
-    /// Hosts and zones that the file says something about.
+    /// Hosts and zones that the file configures.
     package var others: Set<ObjectKey> = []
     /// Bindings of ports and states of servers that the file names.
     package var running = RunningState()
 }
 
-/// The `lab` part of a manifest: machines to put behind the ports, and what is expected of them.
+/// The `lab` section of a manifest: machines for the ports, and their expected connectivity.
 package struct LabPlan: Sendable, Equatable {
     /// Hosts to make, in order.
     package var hosts: [String] = []
@@ -32,32 +31,30 @@ package struct LabPlan: Sendable, Equatable {
     package var lans: [String: LAN] = [:]
     package var expectations: [Expectation] = []
 
-    /// Hosts of a lab, at most: their addresses are of one /24.
+    /// Limited because all hosts share one /24.
     package static let mostHosts = 250
-    /// Tunnel zones of a lab, at most.
+    /// Maximum tunnel zones per lab.
     package static let mostZones = 3
-    /// Routers of ``fabric``, at most.
+    /// Maximum number of routers of ``fabric``.
     package static let mostRouters = 4
 
-    /// A lab of nothing.
     package init() {}
 
     /// A machine: a network namespace with one interface.
     package struct Machine: Sendable, Equatable {
-        /// The host that it runs on.
         package var host: String
         /// The host's interface for it.
         package var interface: String
         package var mac: MACAddress
-        /// Its addresses on the untagged network.
+        /// The addresses on the untagged network.
         package var addresses: [InterfaceAddress] = []
-        /// Its addresses in VLANs, for machines behind trunks.
+        /// The addresses in VLANs, for machines behind trunks.
         package var vlans: [UInt16: [InterfaceAddress]] = [:]
-        /// Its default gateways, one a family at most.
+        /// The default gateways, one a family at most.
         package var gateways: [IPAddress] = []
-        /// Whether the topology is told of its MAC and addresses; otherwise they have to be learned.
+        /// Whether the topology contains the machine's MAC and addresses; otherwise they are learned.
         package var isDeclared = true
-        /// Its second port, where it is a wire between two: what comes by the one goes out of the other.
+        /// The second port of a machine that relays frames between two ports.
         package var wire: Wire?
 
         /// The other end of a wire.
@@ -73,7 +70,7 @@ package struct LabPlan: Sendable, Equatable {
 
 /// Something that the lab checks.
 package struct Expectation: Sendable, Hashable, CustomStringConvertible {
-    /// What is sent.
+    /// The test traffic.
     package enum Probe: Sendable, Hashable, CustomStringConvertible {
         case icmp
         /// A connection to a port.
@@ -100,7 +97,7 @@ package struct Expectation: Sendable, Hashable, CustomStringConvertible {
             }
         }
     }
-    /// Who is to be reached.
+    /// The destination of a probe.
     package enum Target: Sendable, Hashable, CustomStringConvertible {
         /// A machine, at its first address.
         case machine(PortPath)
@@ -116,18 +113,17 @@ package struct Expectation: Sendable, Hashable, CustomStringConvertible {
     }
 
     package var from: PortPath
-    /// Who is to be reached.
     package var to: Target
     package var probe: Probe
-    /// In which family, where the target has both.
+    /// Selects the family if the target has both.
     package var family: AddressFamily?
     /// Whether it must work, or must not.
     package var reaches: Bool
     /// The machine that answers in an address's place, behind a translation.
     package var answerer: PortPath?
-    /// The port that the machine listens on, where that is another than the one that is asked.
+    /// The listening port, if it differs from the probed port.
     package var listening: UInt16?
-    /// The address that whoever answers must see.
+    /// The source address that the responder must see.
     package var seenAs: IPAddress?
 
     /// As in a manifest.
@@ -142,7 +138,7 @@ package struct Expectation: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// Everything that is wrong with a manifest, at once.
+/// All errors of a manifest.
 package struct ManifestError: Error, Sendable, CustomStringConvertible {
     /// One mistake.
     package struct Item: Sendable, Equatable {
@@ -177,8 +173,8 @@ package struct ManifestError: Error, Sendable, CustomStringConvertible {
 package enum ManifestLimits {
     /// Bytes that are read at most.
     package static let bytes = 4 << 20
-    /// YAML nodes that are looked at, so that aliases of aliases come to an end.
+    /// Maximum YAML nodes to visit, which bounds nested aliases.
     package static let nodes = 500_000
-    /// Mistakes that are told at once.
+    /// Maximum errors in one report.
     package static let mistakes = 50
 }

@@ -8,7 +8,7 @@ extension ManifestReader {
         try read(try text(of: path), file: path)
     }
 
-    /// Reads a file that says how a host is reached.
+    /// Reads a host's underlay file.
     package static func readUnderlay(path: String) throws(ManifestError) -> UnderlayPlan {
         try readUnderlay(try text(of: path), file: path)
     }
@@ -21,7 +21,7 @@ extension ManifestReader {
             throw unreadable("the file cannot be read", "check that it exists and that you may read it")
         }
         defer { try? handle.close() }
-        // One byte past the bound tells a file that is too long; what it holds further on does not matter.
+        // One byte past the limit is enough to detect an oversized file.
         let data: Data
         do {
             // At the end of the file there is no data rather than empty data.

@@ -3,7 +3,7 @@ import Fields
 import Topology
 import Wire
 
-/// The `lab` part: hosts and machines that `selvage lab` makes, and what it expects of them.
+/// Reads the `lab` section: hosts, machines and expectations for `selvage lab`.
 extension ManifestReader {
     /// Underlay addresses of lab hosts, zone by zone: TEST-NET-1, 2 and 3 (RFC 5737).
     private static let underlays: [UInt32] = [0xc000_0200, 0xc633_6400, 0xcb00_7100]
@@ -29,7 +29,7 @@ extension ManifestReader {
             } else {
                 plan.hosts.append(name)
                 var host = topology.hosts[name] ?? Host(name: name)
-                // Who says in which zones a host is means just those.
+                // A host with explicit zones joins only those.
                 let isSaid = host.tunnelAddresses.keys.contains { $0 != "default" }
                 for (zone, network) in zip(zones, Self.underlays) where zone == "default" || !isSaid {
                     let address = IPv4Address(bits: network + UInt32(plan.hosts.count))
@@ -154,8 +154,8 @@ extension ManifestReader {
         return LabPlan.Machine.Wire(port: other, interface: Self.interfaceName(for: other))
     }
 
-    /// A name for the host's end of a machine's cable, at most 15 bytes: what a person recognizes, and four digits
-    /// that tell two ports of one name apart.
+    /// The host-side interface name, at most 15 bytes: a readable part, and four digits that distinguish ports of the
+    /// same name.
     static func interfaceName(for path: PortPath) -> String {
         let digits = String(stableHash(path.description) & 0xffff | 0x10000, radix: 16).dropFirst()
         return "\(path.name.prefix(10))-\(digits)"
@@ -258,10 +258,10 @@ extension ManifestReader {
             }
         }
         if expectation.seenAs != nil, expectation.probe == .icmp {
-            return wrong("whose address is seen is known of tcp and udp only", "say tcp PORT or udp PORT")
+            return wrong("the source address can be checked for tcp and udp only", "add tcp PORT or udp PORT")
         }
         if expectation.seenAs != nil, expectation.answerer == nil, case .address = target {
-            return wrong("says no machine that sees the address", "say at and the machine that answers")
+            return wrong("names no machine that sees the address", "add at and the machine that answers")
         }
         return expectation
     }

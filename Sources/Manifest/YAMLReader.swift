@@ -16,7 +16,7 @@ enum YAMLReader {
         }
         // Nested aliases expand without bound, already inside the parser.
         if let line = lineOfAlias(text) {
-            throw failure("aliases of anchors are not taken", "write out what & and * stand for", line: line)
+            throw failure("aliases of anchors are not supported", "write out what & and * stand for", line: line)
         }
         let root: Node?
         do { root = try Yams.compose(yaml: text) } catch let error as YamlError {
@@ -59,8 +59,8 @@ enum YAMLReader {
         return value
     }
 
-    /// The line of the first alias of an anchor that is there, too. What merely looks like both, in quotes or comments, is taken
-    /// for one: no parser has to agree about where those are.
+    /// The line of the first alias whose anchor exists. Lookalikes in quotes or comments count too, so the check
+    /// needn't agree with the parser about those.
     private static func lineOfAlias(_ text: String) -> Int? {
         let bytes = Array(text.utf8)
         var anchors: Set<ArraySlice<UInt8>> = []
@@ -100,7 +100,7 @@ enum YAMLReader {
         case .reader(let problem, _, _, _):
             return item(nil, "not YAML: \(problem)", "write the file as UTF-8 text")
         case .duplicatedKeysInMapping(let duplicates, let context):
-            // The library says where the mapping begins; the second of the names is what the reader looks for.
+            // The library reports the start of the mapping, but the user needs the duplicate's line.
             let line = secondLine(of: duplicates.first ?? "", in: text, from: context.mark.line)
             var found = item(
                 context.mark, "\(duplicates.joined(separator: ", ")) is there twice",

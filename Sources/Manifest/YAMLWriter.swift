@@ -29,7 +29,7 @@ func quoted(_ name: String) -> String {
 
 private func inQuotes(_ name: String) -> String {
     var escaped = ""
-    // By scalars: what is one character to a reader, as CR LF is, is two here.
+    // Iterate over scalars: CR LF is one Character but two scalars.
     for scalar in name.unicodeScalars {
         switch scalar {
         case "\\": escaped += "\\\\"

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// How often each of many 64-bit hashes occurs. In small tables, chosen by the hash's upper half: a copy that differs in few
-/// hashes shares the other tables.
+/// A multiset of 64-bit hashes, sharded by their upper half so that copies share unchanged shards.
 struct FingerprintCounts: Sendable {
-    /// Hashes a table should hold: larger ones are copied slower, more of them too.
+    /// Target hashes per shard. Both larger shards and more shards slow copying.
     private static let shardSize = 128
     private var shards: [Shard] = [Shard()]
     private var count = 0
@@ -19,7 +18,7 @@ struct FingerprintCounts: Sendable {
             var occurrences: UInt32 = 0
         }
 
-        /// Where a hash is, or would be.
+        /// The slot of a hash, or the free slot for it.
         func position(_ hash: UInt64) -> Int {
             let mask = slots.count - 1
             var at = Int(truncatingIfNeeded: hash) & mask
@@ -38,7 +37,7 @@ struct FingerprintCounts: Sendable {
             count += 1
         }
 
-        /// Frees a slot and moves back what probed past it.
+        /// Frees a slot and shifts back the entries that probed past it.
         mutating func close(_ position: Int) {
             let mask = slots.count - 1
             var hole = position
@@ -58,7 +57,6 @@ struct FingerprintCounts: Sendable {
 
     private func shard(_ hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 32) & (shards.count - 1) }
 
-    /// How often a hash was added and not removed.
     subscript(_ hash: UInt64) -> Int {
         let shard = shards[shard(hash)]
         return shard.slots.isEmpty ? 0 : Int(shard.slots[shard.position(hash)].occurrences)

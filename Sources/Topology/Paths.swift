@@ -3,7 +3,6 @@ import Fields
 
 /// The name of a bridge or router: `tenant/device`.
 public struct DevicePath: Hashable, Sendable, Comparable, CustomStringConvertible {
-    /// Name of the tenant.
     package let tenant: String
     /// Name of the device inside the tenant.
     package let name: String
@@ -29,12 +28,10 @@ public struct DevicePath: Hashable, Sendable, Comparable, CustomStringConvertibl
 
 /// The name of a port: `tenant/device/port`.
 public struct PortPath: Hashable, Sendable, Comparable, CustomStringConvertible {
-    /// The device that the port belongs to.
     package let device: DevicePath
     /// Name of the port on its device.
     package let name: String
 
-    /// A port of a device.
     package init(device: DevicePath, name: String) {
         self.device = device
         self.name = name

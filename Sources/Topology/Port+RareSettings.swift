@@ -24,32 +24,31 @@ final class RareSettings: Sendable, Equatable {
 }
 
 extension Port {
-    /// What filters what comes into the device by this port, and what leaves it.
+    /// Inbound and outbound as seen from the device.
     package var filters: Filters {
         get { rare?.fields.filters ?? Filters() }
         set { change { $0.filters = newValue } }
     }
-    /// How much its machine may send and get.
     package var quality: PortQuality {
         get { rare?.fields.quality ?? PortQuality() }
         set { change { $0.quality = newValue } }
     }
-    /// What its traffic goes through on its way, from the machine on.
+    /// Inline services, in order from the machine.
     package var services: [ServiceHop] {
         get { rare?.fields.services ?? [] }
         set { change { $0.services = newValue } }
     }
-    /// Whether it leads to a network outside that other ports of its bridge lead to as well; `nil`: it does not.
+    /// Set if other ports of the bridge lead to the same external network.
     package var segment: EthernetSegment? {
         get { rare?.fields.segment }
         set { change { $0.segment = newValue } }
     }
-    /// VXLAN end points of others that it leads to; `nil`: none.
+    /// Set if the port leads to external VTEPs.
     package var vxlan: VXLANEnd? {
         get { rare?.fields.vxlan }
         set { change { $0.vxlan = newValue } }
     }
-    /// What its host's routing daemon does by it, where it is a router's port to the outside; `nil`: it has none.
+    /// Set on a router port that has a routing daemon.
     package var uplink: Uplink? {
         get { rare?.fields.uplink }
         set { change { $0.uplink = newValue } }

@@ -2,40 +2,36 @@
 import HashTreeCollections
 import Wire
 
-/// Ports of all devices by name, kept so that what is asked often takes no walk over all of them: the ports of one device,
-/// and those that are bound to one host.
+/// All ports by name, indexed by device and by host so that frequent queries need no scan.
 ///
-/// Ports lie in a tree for each device: a change copies a few nodes of its device's tree, and two tables that share most of
-/// their devices are compared without looking into those.
+/// Each device has its own tree. A change copies a few nodes of that tree, and comparisons skip shared trees.
 package struct PortTable: Sendable, Equatable {
     private var devices: [DevicePath: TreeDictionary<String, Shared>] = [:]
-    /// Ports by host and interface. More than one port of an interface is a mistake that validation tells.
+    /// Ports by host and interface. Validation rejects several ports on one interface.
     private var bindings: [String: [String: [PortPath]]] = [:]
-    /// How many ports of bridges have a station of a name: a MAC or an address in a VLAN, hashed. More than one is a mistake
-    /// that validation tells, or a clash of hashes.
+    /// Counts bridge ports per hashed ``StationName``. A count above one is a hash collision, or a duplicate that
+    /// validation reports.
     private var stations = FingerprintCounts()
     /// Names of ports that are linked to other virtual ports, by device: few, where a device has many.
     private var links = NamedTable<Set<String>>()
-    /// Ports that go through services, and what goes through each service.
     package private(set) var served = ServedPorts()
     /// Ports to the outside that have a daemon.
     package private(set) var uplinks: Set<PortPath> = []
     /// Ports in segments that are bound.
     package private(set) var shared: Set<PortPath> = []
-    /// Ports that lead to VXLAN end points of others.
+    /// Ports that lead to external VTEPs.
     package private(set) var vxlans: Set<PortPath> = []
-    /// How many ports there are.
     package private(set) var count = 0
 
     /// A MAC or an address in one VLAN of one bridge.
     struct StationName: Hashable, Sendable {
         var bridge: DevicePath
         var vlan: UInt16
-        /// The address; `nil` when it is the MAC that is meant.
+        /// `nil` if the name is a MAC.
         var address: IPAddress?
         var mac = MACAddress.zero
 
-        /// What the index finds it by.
+        /// The key in the station index.
         var fingerprint: UInt64 {
             StationName.fingerprint(
                 stableHash(bridge.tenant) &* 31 &+ stableHash(bridge.name), vlan, mac, address)
@@ -58,8 +54,7 @@ package struct PortTable: Sendable, Equatable {
 
     package init() {}
 
-    /// A port by its name. The port of an uplink's daemon is there with the uplink, and found by its name alone: it is in no list
-    /// of what was drawn.
+    /// Looks up a port. An uplink's daemon port is found too, although no listing includes it.
     package subscript(_ path: PortPath) -> Port? {
         get {
             if let port = devices[path.device]?[path.name]?.port { return port }
@@ -125,8 +120,8 @@ package struct PortTable: Sendable, Equatable {
         return names
     }
 
-    /// The station at a bridge port: the router port behind a link, else the machine behind the port. What is behind a trunk
-    /// is not declared, and a link to another bridge has no station.
+    /// The station at a bridge port: the linked router port, or else the machine. Trunks and links between bridges
+    /// declare no station.
     func station(of port: Port) -> (station: Port, vlan: UInt16)? {
         guard port.kind == .bridge, case .access(let vlan) = port.vlan else { return nil }
         guard case .peer(let other) = port.attachment else { return (port, vlan) }
@@ -163,7 +158,7 @@ package struct PortTable: Sendable, Equatable {
         links[path.device] = names.isEmpty ? nil : names
     }
 
-    /// The ports of a device that are linked to other virtual ports, in no order.
+    /// The ports of a device that are linked to other virtual ports, unordered.
     package func linked(of device: DevicePath) -> some Sequence<Port> {
         (links[device] ?? []).lazy.compactMap { self[PortPath(device: device, name: $0)] }
     }
@@ -192,25 +187,23 @@ package struct PortTable: Sendable, Equatable {
         if bindings[host]?.isEmpty == true { bindings[host] = nil }
     }
 
-    /// All ports, in no order.
+    /// All ports, unordered.
     package var values: some Sequence<Port> { devices.values.lazy.flatMap { $0.values.lazy.map(\.port) } }
-    /// All names, in no order.
+    /// All names, unordered.
     package var keys: some Sequence<PortPath> { devices.values.lazy.flatMap { $0.values.lazy.map(\.port.path) } }
-    /// Whether there is none.
     package var isEmpty: Bool { devices.isEmpty }
 
-    /// The ports of a device, in no order.
+    /// The ports of a device, unordered.
     package func ports(of device: DevicePath) -> some Sequence<Port> {
         (devices[device] ?? [:]).values.lazy.map(\.port)
     }
 
-    /// How many ports a device has.
     package func count(of device: DevicePath) -> Int { devices[device]?.count ?? 0 }
 
     /// Names of the ports that are bound to interfaces of a host.
     package func bound(to host: String) -> [String: [PortPath]] { bindings[host] ?? [:] }
 
-    /// Names of the ports that are bound to an interface of a host: one at most, where everything is right.
+    /// The ports bound to an interface: at most one in a valid topology.
     package func bound(to host: String, interface: String) -> [PortPath] { bindings[host]?[interface] ?? [] }
 
     /// Whether they hold the same ports. The order in which ports were bound does not matter.
@@ -230,7 +223,7 @@ package struct PortTable: Sendable, Equatable {
         var changed: Set<PortPath> = []
         for (device, old) in devices {
             let new = other.devices[device] ?? [:]
-            // What shares its storage is equal without a look inside.
+            // Shared storage compares equal without a scan.
             if old == new { continue }
             for (name, box) in old where new[name] != box { changed.insert(box.port.path) }
             for (name, box) in new where old[name] == nil { changed.insert(box.port.path) }

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What a manifest configures of settings that commands change while machines run: `bind`, `unbind` and `migrate` change a
-/// port's binding, `member` a server's state.
+/// A manifest's values for settings that commands also change: `bind`, `unbind` and `migrate` change a port's binding,
+/// `member` a server's state.
 ///
-/// A setting that the manifest leaves out stays as it is. One that the manifest names takes effect when it differs from what
-/// the last `apply` configured, so that the same manifest can be applied again after a machine has moved.
+/// An omitted setting is kept. A configured setting takes effect only if it differs from the last `apply`, so the same
+/// manifest can be applied again after a machine has moved.
 package struct RunningState: Sendable, Equatable {
     /// The interface of a port. Indirect, so that it takes eight bytes of each port.
     package indirect enum Binding: Sendable, Hashable {
@@ -24,7 +24,7 @@ package struct RunningState: Sendable, Equatable {
 }
 
 extension RunningState {
-    /// Takes what a manifest names from an object that was just read, and returns the object without these records.
+    /// Extracts the configured settings from a parsed object, and returns the object without these records.
     package mutating func take(from object: TopologyObject) -> TopologyObject {
         if let port = object.as(Port.self) { bindings[port.path] = port.appliedBinding }
         if let pool = object.as(Pool.self), !pool.appliedStates.isEmpty { memberStates[pool.path] = pool.appliedStates }
@@ -87,7 +87,7 @@ extension TopologyObject {
         }
     }
 
-    /// The object without what only records how it came about: two objects that are equal in this forward alike.
+    /// The object without its bookkeeping fields. Objects with equal results forward alike.
     var withoutRecords: TopologyObject {
         if var port = self.as(Port.self) {
             port.appliedBinding = nil

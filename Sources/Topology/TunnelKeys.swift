@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Hands out the tunnel keys (23 of 24 bits) of ports and the flood keys of bridges.
+/// Assigns the tunnel keys (23 of 24 bits) of ports and the flood keys of bridges.
 ///
-/// Until keys are allocated by the replicated log, every node must come to the same keys from the same manifest: a key
-/// follows from the object's name, and the rare clash is resolved in order of name, whatever keys there were before: a
-/// host that has just started must not come to others than one that has seen every revision.
+/// Until the replicated log allocates keys, all nodes must derive the same keys from a manifest. A key derives from the
+/// object's name, and collisions are resolved in name order. Earlier keys are ignored, so a new host agrees with one
+/// that saw every revision.
 package enum TunnelKeys {
-    /// Keys lie in `first...last`; what is outside is reserved.
+    /// Keys outside `first...last` are reserved.
     package static let first: UInt32 = 0x00_0010
-    /// The last key that is handed out. The other half is that of the same keys, ``sentOn``.
+    /// The last assignable key. The upper half holds the same keys with ``sentOn`` set.
     package static let last: UInt32 = 0x7f_ffef
 
-    /// Set in a key by a host that the packet was not for, since its port has just moved: it is not sent on again, whatever
-    /// hosts think meanwhile of where the port is.
+    /// Set by a host that relays a packet for a port that just moved. The packet is never relayed again, even if hosts
+    /// disagree about the port's location.
     package static let sentOn: UInt32 = 0x80_0000
 
-    /// The key of what hosts send each other to see whether their tunnels work.
+    /// The key of tunnel liveness probes.
     package static let probe: UInt32 = 0x00_0001
 
     /// Gives each port and bridge of `topology` that has none a key.

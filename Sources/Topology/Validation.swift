@@ -3,16 +3,13 @@ import Fields
 import HashTreeCollections
 import Wire
 
-/// Something wrong with a topology: what, why, and what to do about it.
+/// A validation error: object, reason and remedy.
 package struct Problem: Error, Sendable, Equatable {
     /// Name of the object: a path, a host or a zone.
     package var object: String
-    /// What is wrong with it.
     package var reason: String
-    /// What the reader can do.
     package var remedy: String
 
-    /// A problem of an object.
     package init(_ object: some CustomStringConvertible, _ reason: String, remedy: String) {
         self.object = object.description
         self.reason = reason
@@ -21,7 +18,7 @@ package struct Problem: Error, Sendable, Equatable {
 }
 
 extension Topology {
-    /// Everything that is wrong with the topology as a whole, in order of object; empty when it can be applied.
+    /// Validates the whole topology. Problems are sorted by object.
     package func problems() -> [Problem] {
         let others = ObjectKind.all.filter { $0 != Port.kind }.flatMap { keys(of: $0) }
         return problems(ports: Set(ports.keys), others: Set(others), newMirrors: Set(mirrors.keys), hosts: true)
@@ -50,19 +47,18 @@ extension Topology {
         }
     }
 
-    /// What a change may have made wrong: the ports and devices that it touched, their neighbors, and hosts. Takes no walk
-    /// over what has nothing to do with it.
+    /// Validates only the objects that a change can affect: changed ports and devices, their neighbors, and hosts.
     package func problems(after change: TopologyDifference) -> [Problem] {
         var touched = change.ports.union(change.neighbors)
         for device in change.bridges.union(change.routers).union(change.routes.keys) {
-            // A device that came or went, or became another kind: its ports say whether that is right.
+            // The device was added, removed or changed kind: check its ports.
             touched.formUnion(ports.ports(of: device).map(\.path))
         }
         for host in change.hosts where hosts[host] == nil { touched.formUnion(ports.bound(to: host).values.joined()) }
         if !change.hosts.isEmpty || !change.zones.isEmpty { touched.formUnion(ports.vxlans) }
         for path in change.ports {
             guard let port = ports[path] else { continue }
-            // Whichever of them is looked at says what two have that one may.
+            // Check every port of the segment: a conflict is reported at either of the two ports.
             if port.segment != nil { touched.formUnion(members(ofSegmentAt: path).map(\.path)) }
             if port.vxlan != nil, case .exterior(let host, _) = port.attachment {
                 touched.formUnion(ports.bound(to: host).values.joined().filter { ports[$0]?.vxlan != nil })
@@ -146,7 +142,7 @@ extension Topology {
         checkBridgeLoops(from: linked.sorted(), &found)
         if withHosts { checkTunnels(&found) }
         checkPromises(of: promising, &found)
-        // The order must be the same on every node: what was refused is part of what is agreed on.
+        // Refusals are replicated state, so every node must produce the same order.
         return found.sorted { ($0.object, $0.reason, $0.remedy) < ($1.object, $1.reason, $1.remedy) }
     }
 
@@ -243,8 +239,8 @@ extension Topology {
         }
     }
 
-    /// Tells of MACs and addresses that more than one station of a bridge has, of those that may be such: the first by name has
-    /// them, and the others are wrong.
+    /// Reports the candidate MACs and addresses that several stations of a bridge share. The first port by name is the
+    /// owner.
     private func checkStations(
         of bridge: DevicePath, _ names: Set<PortTable.StationName>, _ found: inout [Problem]
     ) {
@@ -339,7 +335,7 @@ extension Topology {
                     found.append(
                         Problem(host.name, "tunnel zone \(zone) does not exist", remedy: "list it under zones"))
                 }
-                // A host may have one address in several zones; two hosts that share it could not be told apart.
+                // A host may use one address in several zones. Two hosts with one address would be indistinguishable.
                 if let other = taken.updateValue(host.name, forKey: "\(address)"), other != host.name {
                     found.append(
                         Problem(

@@ -92,7 +92,7 @@ import Wire
             ("as: 65100, password", "as: 0, password", "as is \"0\""),
             ("bfd: [50, 5]", "bfd: [5]", "bfd is 5"),
             ("hold: 30", "hold: 2", "hold is \"2\""),
-            ("\"s3cr%t\"", "\"s3 cr\"", "has a password that daemons can't be told"),
+            ("\"s3cr%t\"", "\"s3 cr\"", "has a password that routing daemons don't accept"),
             ("address: 100.64.1.3,", "address: 100.64.9.3,", "is in no network of the port"),
             ("address: 100.64.1.3,", "address: 100.64.1.1,", "is there twice"),
             ("address: 100.64.1.3,", "address: 100.64.1.2,", "is the port's own address"),

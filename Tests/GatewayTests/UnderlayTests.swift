@@ -52,13 +52,13 @@ import Wire
 
     @Test(arguments: [
         ("as: 65001\npeers: [{ address: 10.0.0.1, as: 65000 }]", "has no address"),
-        ("loopback: 192.0.2.1\nas: 65001", "speaks with nobody"),
+        ("loopback: 192.0.2.1\nas: 65001", "has no peers"),
         ("loopback: 192.0.2.1\npeers: [{ address: 10.0.0.1, as: 65000 }]", "as is missing"),
         ("loopback: [192.0.2.1, 192.0.2.1]\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "has 192.0.2.1 twice"),
-        ("loopback: 224.0.0.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "224.0.0.1 is no address of one host"),
-        ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 'fe80::1', as: 2 }]", "of a link alone"),
+        ("loopback: 224.0.0.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "224.0.0.1 isn't a host address"),
+        ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 'fe80::1', as: 2 }]", "link-local address"),
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1 }]", "as is missing"),
-        ("loopback: 127.0.0.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "127.0.0.1 is no address of one host"),
+        ("loopback: 127.0.0.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "127.0.0.1 isn't a host address"),
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2, far: true }]", "is far"),
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2, bfd: [1] }]", "bfd is"),
         ("loopback: 192.0.2.1\nas: 1\nrouters: []", "\"routers\" is not known here"),

@@ -260,7 +260,7 @@ import Wire
              { id: five, address: 203.0.113.13, port: 90-80, pool: b }]
             """)
         for part in [
-            "pool t/a member 10.0.0.1: is there twice", "224.0.0.1 is no address of a machine",
+            "pool t/a member 10.0.0.1: is there twice", "224.0.0.1 isn't a valid machine address",
             "virtual address two: is asked by the same port as one", "virtual address two: is there twice",
             "pool nowhere does not exist", "three: 203.0.113.20 is a floating address", "four: icmp has no ports",
             "five: range 90-80 ends before it begins",

@@ -187,7 +187,7 @@ import Wire
             ("{ w: { from: a/one, to: sec/nobody } }", "goes to port acme/sec/nobody"),
             ("{ w: { from: a/one, to: gw/a } }", "of a router"), ("{ w: { from: a/one } }", "to is missing"),
             ("{ w: { to: sec/ids } }", "copies nothing"),
-            ("{ w: { from: a/one, to: gre 224.0.0.1 key 1 } }", "no host"),
+            ("{ w: { from: a/one, to: gre 224.0.0.1 key 1 } }", "isn't a host address"),
             ("{ w: { from: a/one, to: erspan 203.0.113.1 session 1024 } }", "to is"),
             ("{ w: { from: a/one, to: sec/ids, length: 10 } }", "length is 10"),
             ("{ w: { from: a/one, to: sec/ids, limit: 10 } }", "limit"),

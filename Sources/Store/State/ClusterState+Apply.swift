@@ -4,27 +4,26 @@ import HashTreeCollections
 import Topology
 import Wire
 
-/// What an entry did to the state.
+/// The effects of one log entry on the state.
 package struct Applied: Sendable {
     package var position: LogPosition
-    /// Who asked for it.
+    /// The session that submitted the entry.
     package var session: Transaction.SessionID?
-    /// What became of it.
     package var outcome: Outcome?
     /// Objects of the topology that changed.
     package var objects: [ObjectKey] = []
-    /// Rows to write, or to take away; of one row the last counts.
+    /// Rows to write, or to delete (`nil`). The last entry for a key wins.
     var rows: [(key: RowKey, bytes: [UInt8]?)] = []
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
-    /// Whether who holds which blocks changed.
+    /// Whether block leases changed.
     package var changesLeases: Bool { rows.contains { if case .lease = $0.key { true } else { false } } }
 }
 
 extension ClusterState {
-    /// Applies the entry behind the last one.
+    /// Applies the next log entry.
     ///
-    /// - Throws: ``MalformedBytes`` when the entry is not for this version: the node must stop, or it would be another cluster.
+    /// - Throws: ``MalformedBytes`` if this version can't read the entry. The node must stop, or it would diverge.
     package mutating func apply(_ entry: Entry) throws(MalformedBytes) -> Applied {
         guard entry.index == self.applied.index + 1 else {
             throw MalformedBytes("entry \(entry.index) behind entry \(self.applied.index)")
@@ -68,7 +67,7 @@ extension ClusterState {
             outcome = failure
         } else {
             note(&change, at: index, &applied)
-            // What changed nothing is true since the last change: whoever waits for it waits for that.
+            // A no-op returns the revision of the last change, so clients wait for that one.
             outcome = .done(topology.revision)
         }
         note(outcome, of: transaction.session, at: index, &applied)
@@ -77,13 +76,13 @@ extension ClusterState {
         applied.changesCluster = change.changesCluster
     }
 
-    /// What a transaction touched, as it was before.
+    /// The undo record of a transaction.
     struct Change {
         var objects: [ObjectKey: ObjectChange] = [:]
         /// Other rows, with their bytes.
         var rows: [RowKey: [UInt8]?] = [:]
         var changesCluster: Bool { !rows.isEmpty }
-        // Small things, kept whole: holding one costs a reference unless it is changed.
+        // Small state, saved whole: a copy costs only a reference until it changes.
         let before: Small
 
         struct Small {
@@ -109,13 +108,12 @@ extension ClusterState {
         }
     }
 
-    /// Makes an object what it is to be, and notes what it was.
+    /// Sets an object and records its old value.
     ///
-    /// - Parameter before: what it is now.
+    /// - Parameter before: the current value.
     private mutating func set(
         _ key: ObjectKey, _ object: TopologyObject?, _ before: TopologyObject?, _ change: inout Change
     ) {
-        // What came out as it was is no change.
         if before == object { return }
         topology[key] = object
         if let known = change.objects[key] {
@@ -131,9 +129,8 @@ extension ClusterState {
         if change.rows[row] == nil { change.rows[row] = .some(self.row(row)) }
     }
 
-    /// Makes everything as it was.
     private mutating func undo(_ change: Change) {
-        // All go before any comes back: one may have had the key of another.
+        // Release all keys before restoring any: one object may have taken another's key.
         for object in change.objects.values { release(object.after) }
         for (key, object) in change.objects.sorted(by: { $0.key < $1.key }) {
             topology[key] = object.before
@@ -147,12 +144,12 @@ extension ClusterState {
         format = small.format
     }
 
-    /// The tunnel key of an object is taken.
+    /// Reserves an object's tunnel key.
     mutating func hold(_ object: TopologyObject?) {
         if let key = object?.content.assignedKey { takenTunnelKeys.insert(key) }
     }
 
-    /// The tunnel key of an object is free again.
+    /// Frees an object's tunnel key.
     private mutating func release(_ object: TopologyObject?) {
         if let key = object?.content.assignedKey { takenTunnelKeys.remove(key) }
     }
@@ -170,10 +167,10 @@ extension ClusterState {
         return problems.isEmpty ? nil : .failed(.invalid, Array(problems.prefix(ClusterState.problemLimit)))
     }
 
-    /// Problems of one transaction that are told at once.
+    /// Maximum problems reported per transaction.
     static let problemLimit = 50
 
-    /// Gives what changed its version, its place in the sum, and the rows to write.
+    /// Updates the versions and the digest for a change, and collects the rows to write.
     private mutating func note(_ change: inout Change, at index: LogIndex, _ applied: inout Applied) {
         if !change.objects.isEmpty { topology.revision = index }
         for (key, changed) in change.objects {
@@ -201,7 +198,7 @@ extension ClusterState {
         for (key, old) in change.rows { swap(key, old, &applied) }
     }
 
-    /// Puts a row's new bytes in place of the old ones, in the sum and in what is written.
+    /// Replaces a row's bytes in the digest and in the pending writes.
     private mutating func swap(_ key: RowKey, _ old: [UInt8]?, _ applied: inout Applied) {
         let new = row(key)
         guard new != old else { return }
@@ -210,7 +207,7 @@ extension ClusterState {
         applied.rows.append((key, new))
     }
 
-    /// Keeps an answer until its client says that it knows it.
+    /// Keeps an answer until its client acknowledges it.
     private mutating func note(
         _ outcome: Outcome, of id: Transaction.SessionID, at index: LogIndex, _ applied: inout Applied
     ) {

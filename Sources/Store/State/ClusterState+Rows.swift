@@ -4,7 +4,7 @@ import HashTreeCollections
 import Topology
 import Wire
 
-/// Names a row of the state: what the database keeps, and what a snapshot carries.
+/// The key of a state row in the database and in snapshots.
 enum RowKey: Hashable, Sendable {
     case meta
     case counters
@@ -18,7 +18,7 @@ enum RowKey: Hashable, Sendable {
     case session(UInt64)
     case lease(String)
     case stateKey(UInt8)
-    /// What a client was answered.
+    /// A stored answer to a client.
     case answer(UInt64, UInt64)
 
     /// The kind, as in the database.
@@ -53,7 +53,7 @@ enum RowKey: Hashable, Sendable {
         }
     }
 
-    /// What goes before the bytes of the row in its hash.
+    /// Hashes the prefix that precedes the row's bytes.
     func feed(_ hasher: inout DigestHasher) {
         hasher.add(UInt64(code))
         switch self {
@@ -85,7 +85,7 @@ extension ClusterState {
             out.number(applied.index)
             out.data(EntryCodec.encode(members))
         case .counters:
-            // At first there is no such row, or a state that was read would not be the one that was written.
+            // The initial state omits this row; otherwise it would differ after saving and loading.
             guard nextTunnelKey != TunnelKeys.first || topology.revision != 0 else { return nil }
             out = ByteWriter()
             ClusterState.counters(nextTunnelKey, topology.revision, &out)
@@ -178,7 +178,7 @@ extension ClusterState {
         return keys
     }
 
-    /// Takes a row in, as when a database or a snapshot is read.
+    /// Loads a row from a database or snapshot.
     mutating func take(code: UInt8, _ bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
         let format: UInt8 = try reader.number()

@@ -63,13 +63,13 @@ extension HealthMonitor: Record, CustomStringConvertible {
         range.count == 1 ? "\(range.lowerBound)" : "\(range.lowerBound)-\(range.upperBound)"
     }
 
-    /// What can stand in a request's first line.
+    /// Whether the text is valid in an HTTP request line.
     static func isPath(_ text: String) -> Bool {
         text.utf8.first == UInt8(ascii: "/") && text.utf8.count <= longestPath
             && text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f }
     }
 
-    /// What can stand in a request's `Host`.
+    /// Whether the text is valid in a `Host` header.
     static func isHostName(_ text: String) -> Bool {
         (1...253).contains(text.utf8.count)
             && text.utf8.allSatisfy {

@@ -1,85 +1,81 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// How members of a pool are checked, from inside the network of each router that sends connections to them. A member that does
-/// not answer as it should gets no new connections until it does.
+/// The health check of a pool, run from the network of each router that uses the pool. A failing member gets no new
+/// connections until it recovers.
 package struct HealthMonitor: Sendable, Hashable {
-    /// What is asked of a member.
+    /// The protocol of a check.
     package enum Kind: String, Sendable, CaseIterable {
-        /// That it takes a TCP connection.
+        /// The member must accept a TCP connection.
         case tcp
-        /// That it answers an HTTP/1.1 request with a status among ``HealthMonitor/statuses``.
+        /// The member must answer an HTTP/1.1 request with one of ``HealthMonitor/statuses``.
         case http
-        /// The same by TLS, whatever its certificate.
+        /// Like `http`, over TLS. The certificate isn't verified.
         case https
-        /// That a UDP datagram is answered, or neither that nor an error comes back and it answers an echo request.
+        /// The member must answer a datagram, or else send no error and answer an echo request.
         case udp
-        /// That it answers an echo request.
+        /// The member must answer an echo request.
         case ping
     }
 
     package var kind: Kind
-    /// The port that is asked; `nil`: the member's own.
+    /// Default: the member's port.
     package var port: UInt16?
     /// The path of a request.
     package var path = "/"
-    /// The name that a request is for; `nil`: the member's address.
+    /// The `Host` header. Default: the member's address.
     package var host: String?
     /// Statuses that are good.
     package var statuses: [ClosedRange<UInt16>] = [200...299]
-    /// From one check to the next, milliseconds; ``times``.
+    /// Milliseconds between checks, within ``times``.
     package var delay: UInt32 = 2000
-    /// How long an answer may take, milliseconds; ``times``, and not longer than ``delay``.
+    /// Milliseconds, within ``times`` and at most ``delay``.
     package var timeout: UInt32 = 1000
-    /// Good answers in a row that bring a member back; ``counts``.
+    /// Consecutive successes that mark a member healthy, within ``counts``.
     package var rise: UInt8 = 2
-    /// Checks in a row that fail before a member gets nothing new; ``counts``.
+    /// Consecutive failures that mark a member unhealthy, within ``counts``.
     package var fall: UInt8 = 3
 
-    /// What ``delay`` and ``timeout`` may be, milliseconds.
+    /// Valid range of ``delay`` and ``timeout``, in milliseconds.
     package static let times: ClosedRange<UInt32> = 100...3_600_000
-    /// What ``rise`` and ``fall`` may be.
+    /// Valid range of ``rise`` and ``fall``.
     package static let counts: ClosedRange<UInt8> = 1...50
-    /// The longest ``path``, bytes.
+    /// The longest ``path``, in bytes.
     package static let longestPath = 1024
 
-    /// A monitor with the usual times.
     package init(_ kind: Kind) { self.kind = kind }
 
-    /// Whether it asks by a port.
     package var hasPort: Bool { kind != .ping }
-    /// Whether it asks by HTTP.
     package var isHTTP: Bool { kind == .http || kind == .https }
 }
 
 extension Port {
-    /// The name of the port of a router behind which its pools' members are checked. The cluster makes it, on a host that it
-    /// chooses, and makes it anew elsewhere when that host is gone.
+    /// The name of a router's health-check port. The cluster creates the port on a host, and recreates it elsewhere if
+    /// that host fails.
     package static let monitorName = "selvage-monitor"
 
-    /// Whether it is such a port.
     package var isMonitor: Bool { kind == .router && path.isMonitor }
 
-    /// The port of a router on a host behind which its members are checked.
+    /// Creates a router's health-check port on a host.
     package init(monitorOf router: DevicePath, on host: String) {
         self.init(path: PortPath(device: router, name: Port.monitorName), kind: .router)
         attachment = .exterior(host: host, interface: Port.monitorInterface(router))
         addresses = Port.monitorAddresses
     }
 
-    /// The router's own addresses towards those who check: private to the link (RFC 7335 for IPv4; a unique local network). What
-    /// is asked has the address of the router in the member's network.
+    /// The router's addresses on the health-check link (RFC 7335 for IPv4, unique local for IPv6). Members see probes
+    /// come from the router's address in their own network.
     package static let monitorAddresses: [InterfaceAddress] = [
         InterfaceAddress(IPAddress(IPv4Address(bits: 0xc000_0001)), length: 30),
         InterfaceAddress(IPAddress(high: 0xfdc0_5e1f_a9e0_0000, low: 1, family: .ipv6), length: 64),
     ]
-    /// The addresses of those who check.
+    /// The health checker's addresses.
     package static let monitorSources: [InterfaceAddress] = [
         InterfaceAddress(IPAddress(IPv4Address(bits: 0xc000_0002)), length: 30),
         InterfaceAddress(IPAddress(high: 0xfdc0_5e1f_a9e0_0000, low: 2, family: .ipv6), length: 64),
     ]
 
-    /// The MAC of those who check: the same on every host, so that what is known of it stays true when another one checks.
+    /// The health checker's MAC. It is equal on all hosts, so learned entries survive a failover.
     package static func monitorMAC(_ router: DevicePath) -> MACAddress {
         derivedMAC(of: "those who check for \(router)")
     }
@@ -97,18 +93,17 @@ extension PortPath {
 }
 
 extension Topology {
-    /// Pools behind addresses of a router whose members are to be checked, in order of name.
+    /// The router's pools that have health checks, sorted by name.
     package func monitored(by router: Router) -> [Pool] {
         Set(router.translation.virtual.map(\.pool)).sorted().compactMap { name in
             pools[DevicePath(tenant: router.path.tenant, name: name)].flatMap { $0.monitor == nil ? nil : $0 }
         }
     }
 
-    /// What has to change so that each router whose members are to be checked has a port for that, on a host that is there.
+    /// The changes that give each router with health checks a port on a reachable host.
     ///
-    /// - Parameters:
-    ///   - present: hosts that can be reached.
-    /// - Returns: what each port is to be; `nil`: gone.
+    /// - Parameter present: the reachable hosts.
+    /// - Returns: the new value of each port; `nil` deletes it.
     package func monitorChanges(present: Set<String>) -> [PortPath: Port?] {
         var changes: [PortPath: Port?] = [:]
         for router in routers.values {
@@ -119,7 +114,7 @@ extension Topology {
                 continue
             }
             if case .exterior(let host, _)? = port?.attachment, present.contains(host), hosts[host] != nil { continue }
-            // Each router has an order of its own, so that not all are on one host.
+            // Each router ranks hosts differently, which spreads the checks.
             let best = present.filter { hosts[$0] != nil }
                 .max { stableHash("\(router.path) \($0)") < stableHash("\(router.path) \($1)") }
             guard let best else { continue }

@@ -2,7 +2,7 @@
 import Fields
 import Wire
 
-/// Pools and virtual addresses as people write and read them, the same in manifests, JSON and tables.
+/// Text forms of pools and virtual addresses, shared by manifests, JSON and tables.
 extension PoolMember: CustomStringConvertible {
     /// As in `10.0.1.11 port 8080 weight 2 drain`.
     package var description: String {
@@ -12,7 +12,7 @@ extension PoolMember: CustomStringConvertible {
         return words.joined(separator: " ")
     }
 
-    /// What tells it from the other members of its pool, as in `10.0.1.11 port 8080`.
+    /// Identifies the member in its pool, as in `10.0.1.11 port 8080`.
     package var name: String { port.map { "\(address) port \($0)" } ?? "\(address)" }
 
 }

@@ -1,61 +1,57 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Servers that share the connections to virtual addresses; which those are, routers say: see ``VirtualAddress``.
+/// Servers that share the connections to routers' virtual addresses; see ``VirtualAddress``.
 package struct Pool: Sendable, Equatable {
-    /// How the member is chosen that a new connection goes to.
+    /// Selects the member for a new connection.
     package enum Algorithm: String, Sendable, CaseIterable {
-        /// By turns, each as often as its weight says. Every host keeps its own turns.
+        /// Weighted round robin, independent on each host.
         case roundRobin = "round-robin"
-        /// The one with the fewest connections for its weight; of more than four, the best of four that are drawn.
+        /// Fewest connections per weight. Pools of more than four members compare a sample of four.
         case leastConnections = "least-connections"
-        /// The same one for each client's address, as long as members stay; when one goes, only its clients move.
+        /// Hashes the client's address. Removing a member moves only its own clients.
         case sourceHash = "source-hash"
-        /// By a hash of the whole connection that every host computes alike, and that a member's going moves few of (Maglev,
-        /// Eisenbud et al., NSDI 2016): also a host that knows nothing of a connection chooses the same member.
+        /// Consistent hash of the connection (Maglev, Eisenbud et al., NSDI 2016). Removing a member moves few
+        /// connections, and a host without the connection's state selects the same member.
         case maglev
     }
 
-    /// Its name; pools have a set of names of their own in a tenant.
+    /// Unique among the tenant's pools.
     package var path: DevicePath
-    /// How a member is chosen.
     package var algorithm = Algorithm.roundRobin
-    /// How long a client comes to the same member after its last new connection, seconds; `nil`: each connection is chosen for.
+    /// Seconds that a client sticks to its member after its last new connection; `nil` balances each connection.
     package var persistence: UInt32?
     package var members: [PoolMember] = []
-    /// How they are checked; `nil`: they are not, and those that are up are taken to be there.
+    /// `nil`: no checks; members in state `up` count as healthy.
     package var monitor: HealthMonitor?
     /// The states that the last `apply` configured, by ``PoolMember/name``. See ``RunningState``.
     package var appliedStates: [String: PoolMember.State] = [:]
 
-    /// Members of one pool, at most.
     package static let membersPerPool = 1024
-    /// The longest ``persistence``, seconds: a day.
+    /// The longest ``persistence``, in seconds: a day.
     package static let longestPersistence: UInt32 = 86_400
 
-    /// A pool without members.
     package init(path: DevicePath) { self.path = path }
 }
 
 /// A server of a pool.
 package struct PoolMember: Sendable, Hashable {
-    /// What a member takes, as its operator says.
+    /// The administrative state of a member.
     package enum State: String, Sendable, CaseIterable {
         case up
-        /// Connections that it has, and new ones of clients that are to come back to it (``Pool/persistence``).
+        /// Keeps its connections, and accepts new ones only from sticky clients (``Pool/persistence``).
         case drain
-        /// Connections that it has.
+        /// Keeps its connections and accepts no new ones.
         case down
     }
 
     package var address: IPAddress
-    /// Its port; `nil`: the one that was asked for.
+    /// `nil` keeps the packet's destination port.
     package var port: UInt16?
-    /// Its share, against those of the others; 0 to ``largestWeight``. With 0 it gets nothing new.
+    /// Relative share, 0 to ``largestWeight``. 0: no new connections.
     package var weight: UInt16 = 1
     package var state = State.up
 
-    /// The largest ``weight``.
     package static let largestWeight = 256
 
     package init(_ address: IPAddress, port: UInt16? = nil, weight: UInt16 = 1, state: State = .up) {
@@ -66,23 +62,22 @@ package struct PoolMember: Sendable, Hashable {
     }
 }
 
-/// An address and ports of a router behind which the members of a pool are: a VIP. The destination of a connection to it becomes
-/// the member's; the client's address stays, unless the answer would not come by the router.
+/// A VIP: a router's address and ports that a pool serves. The destination is translated to the member's. The source is
+/// kept unless replies would bypass the router.
 package struct VirtualAddress: Sendable, Hashable {
     /// Names it in its router.
     package var id: String
-    /// The address that clients ask. The router answers for it in its networks, and to echo requests.
+    /// The router answers for this address in its networks, and replies to echo requests.
     package var address: IPAddress
     /// TCP, UDP or SCTP.
     package var ipProtocol: UInt8
-    /// The ports that clients ask.
     package var ports: Set<PortRange>
     /// The pool of the router's tenant that serves them.
     package var pool: String
 
-    /// Virtual addresses of one router, at most.
+    /// Limit per router.
     package static let perRouter = 1024
-    /// Ranges of ports of one, at most.
+    /// Maximum port ranges per VIP.
     package static let rangesPerAddress = 64
 
     package init(
@@ -95,7 +90,7 @@ package struct VirtualAddress: Sendable, Hashable {
         self.pool = pool
     }
 
-    /// What its connections have in common.
+    /// Matches connections to this VIP.
     package var condition: Condition {
         var condition = Condition()
         condition.destinations = Match([Prefix(address, length: address.family.width)])

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What can be wrong with pools and virtual addresses.
+/// Validation of pools and virtual addresses.
 extension Topology {
     func check(_ pool: Pool, _ found: inout [Problem]) {
         let name = "pool \(pool.path)"
@@ -27,11 +27,11 @@ extension Topology {
             if !isHost(member.address) {
                 found.append(
                     Problem(
-                        own, "\(member.address) is no address of a machine",
+                        own, "\(member.address) isn't a valid machine address",
                         remedy: "name addresses that machines can have"))
             }
             if member.port == 0 {
-                found.append(Problem(own, "port 0 is none", remedy: "use 1 to 65535, or leave it out"))
+                found.append(Problem(own, "port 0 isn't valid", remedy: "use 1 to 65535, or leave it out"))
             }
             if member.weight > PoolMember.largestWeight {
                 found.append(
@@ -61,14 +61,14 @@ extension Topology {
         {
             found.append(
                 Problem(
-                    name, "asks what can't be asked",
+                    name, "has an invalid request",
                     remedy: "use a path such as /healthz, a host name, and up to 16 ranges of statuses"))
         }
         if monitor.hasPort, monitor.port == nil, let member = pool.members.first(where: { $0.port == nil }) {
             found.append(
                 Problem(
                     name, "does not know which port of member \(member.name) to ask",
-                    remedy: "say the monitor's port, or the member's"))
+                    remedy: "set the monitor's port, or the member's"))
         }
     }
 
@@ -91,7 +91,7 @@ extension Topology {
                 problem("is there twice", "give each virtual address of a router an id of its own")
             }
             if !isHost(virtual.address) {
-                problem("\(virtual.address) is no address of a machine", "name an address that machines can have")
+                problem("\(virtual.address) isn't a valid machine address", "name an address that machines can have")
             }
             if floating.contains(virtual.address) {
                 problem("\(virtual.address) is a floating address of the router", "use another for one of them")
@@ -108,7 +108,7 @@ extension Topology {
                 if range.first > range.last {
                     problem("range \(range) ends before it begins", "write \(range.last)-\(range.first)")
                 } else if range.first == 0 {
-                    problem("port 0 is none", "begin at 1")
+                    problem("port 0 isn't valid", "begin at 1")
                 }
             }
             let rivals = taken[virtual.address] ?? []
@@ -132,7 +132,7 @@ extension Topology {
 }
 
 extension VirtualAddress {
-    /// Whether a packet may be for both.
+    /// Whether one packet could match both VIPs.
     fileprivate func isAsked(likeOneOf other: VirtualAddress) -> Bool {
         ipProtocol == other.ipProtocol
             && ports.contains { mine in other.ports.contains { mine.first <= $0.last && $0.first <= mine.last } }

@@ -11,20 +11,18 @@ package struct Bridge: Sendable, Equatable {
     package var subnets: [Prefix] = []
     /// The tunnel key under which a flooded frame travels once to each host with ports of this bridge; 24 bits.
     package var floodKey: UInt32 = 0
-    /// What filters frames as they come into the bridge and as they leave it.
     package var filters = Filters()
     /// Addresses that it gives to machines, by network.
     package var dhcp: [DHCPSubnet] = []
-    /// IPv6 networks that it tells machines of.
+    /// IPv6 prefixes for router advertisements.
     package var advertised: [AdvertisedPrefix] = []
-    /// Names that it answers for; `nil`: none.
+    /// The DNS service; `nil` disables it.
     package var names: NameService?
-    /// Whether what is sent to groups goes to those who joined them; `nil`: to all.
+    /// IGMP and MLD snooping; `nil` floods multicast.
     package var multicast: MulticastService?
     /// Defaults for its ports, see ``Topology/quality(of:)``.
     package var quality = PortQuality()
 
-    /// A bridge without networks.
     package init(path: DevicePath) { self.path = path }
 }
 

@@ -5,13 +5,12 @@ import Wire
 /// A machine that runs a node.
 package struct Host: Sendable, Equatable {
     package var name: String
-    /// Its tunnel address in each zone that it is in.
+    /// The tunnel address in each zone that it is in.
     package var tunnelAddresses: [String: IPAddress] = [:]
-    /// What its interface to other hosts sends, bits a second in thousands, where it is to keep promises to machines
-    /// (``PortQuality/guarantee``): it sends no more, so that what waits waits here; `nil`: whatever it can.
+    /// The underlay interface's rate in kbit/s, needed for ``PortQuality/guarantee``. The host shapes to this rate so
+    /// that packets queue locally. `nil`: unlimited.
     package var rate: UInt32?
 
-    /// A host in no zone.
     package init(name: String) { self.name = name }
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What is on the other side of a port.
+/// The other side of a port.
 package enum Attachment: Sendable, Hashable {
     case none
     /// An interface of a host: the edge of the virtual network.
@@ -11,16 +11,13 @@ package enum Attachment: Sendable, Hashable {
 
 /// A port of a bridge or router.
 package struct Port: Sendable, Equatable {
-    /// Whether the device that it belongs to is a router.
+    /// The kind of the port's device.
     package enum Kind: String, Sendable, CaseIterable {
-        /// A port of a bridge.
         case bridge
-        /// A port of a router.
         case router
     }
 
     package var path: PortPath
-    /// Bridge or router port.
     package var kind: Kind
     package var isEnabled = true
     package var attachment: Attachment = .none
@@ -34,10 +31,9 @@ package struct Port: Sendable, Equatable {
     package var tunnelKey: UInt32 = 0
     /// Port groups of its tenant that it is in.
     package var groups: Set<String> = []
-    /// Security groups of its tenant that it is in: its machine gets and sends what they allow. Without any it gets and sends
-    /// everything.
+    /// The port's security groups, named within its tenant. Empty allows all traffic.
     package var security: Set<String> = []
-    /// What its machine may send as besides ``mac`` and ``addresses``, where it is in security groups.
+    /// Sources that security groups allow besides ``mac`` and ``addresses``.
     package var allowed: Set<AllowedAddress> = []
     /// The interface where ``mac`` was learned from the machine, by its mark (`interfaceMark`). 0: the port moved together with
     /// its machine, and the new host hasn't marked the interface yet. `nil`: the MAC wasn't learned.
@@ -61,8 +57,7 @@ package struct Port: Sendable, Equatable {
         self.mac = mac
     }
 
-    /// Whether nobody knows the machine's MAC yet: none was configured, and the machine hasn't sent a frame. Until then
-    /// ``mac`` is a suggestion for whoever starts the machine.
+    /// Whether the machine's MAC is neither configured nor learned yet. Until then ``mac`` is only a suggestion.
     package var awaitsMAC: Bool { kind == .bridge && learnedAt == nil && mac == Port.derivedMAC(for: path) }
 
     /// The source of a port's MAC.
@@ -79,17 +74,15 @@ package struct Port: Sendable, Equatable {
     package var host: String? { if case .exterior(let host, _) = attachment { host } else { nil } }
     package var interface: String? { if case .exterior(_, let interface) = attachment { interface } else { nil } }
 
-    /// Where ``mac`` comes from.
     package var macOrigin: MACOrigin { learnedAt != nil ? .learned : awaitsMAC ? .suggested : .configured }
 
-    /// Whether the first frame of the machine tells its MAC to the cluster. A port without address and security groups may
-    /// lead to any number of stations, which bridges learn one by one.
+    /// Whether the cluster learns the MAC from the machine's first frame. A port without addresses and security groups
+    /// may lead to many stations, which bridges learn individually.
     package var learnsMAC: Bool {
         guard kind == .bridge, case .exterior = attachment, case .access = vlan else { return false }
         return !(addresses.isEmpty && security.isEmpty) && segment == nil && vxlan == nil
     }
 
-    /// Forgets a learned MAC.
     package mutating func forgetMAC() {
         guard learnedAt != nil else { return }
         (mac, learnedAt) = (Port.derivedMAC(for: path), nil)
@@ -100,7 +93,7 @@ package struct Port: Sendable, Equatable {
         derivedMAC(of: path.description)
     }
 
-    /// The same of any name.
+    /// Derives a MAC from any name.
     package static func derivedMAC(of name: String) -> MACAddress {
         MACAddress(bits: 0x0e00_0000_0000 | stableHash(name) & 0xff_ffff_ffff)
     }

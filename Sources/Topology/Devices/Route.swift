@@ -2,16 +2,14 @@
 import Fields
 import Wire
 
-/// A static route. Among the routes that hold a destination the longest destination prefix wins, then the longest
-/// source prefix, then the lowest weight; what is left over shares flows by their hash.
+/// A static route. Routes are chosen by longest destination prefix, longest source prefix, then lowest weight. Equal
+/// routes share flows by hash.
 package struct Route: Sendable, Hashable {
-    /// Destinations that the route is for.
     package var destination: Prefix
     /// Sources that the route is for; `nil` means all.
     package var source: Prefix?
     /// Preference, lower first; 0 to 65535.
     package var weight: UInt16
-    /// What to do with the packet.
     package var nextHop: NextHop
 
     package init(destination: Prefix, source: Prefix? = nil, weight: UInt16 = 100, nextHop: NextHop) {
@@ -22,13 +20,13 @@ package struct Route: Sendable, Hashable {
     }
 }
 
-/// Where a route leads.
+/// The target of a route.
 package enum NextHop: Sendable, Hashable {
-    /// To a gateway; the port is the one whose network holds the gateway, unless said.
+    /// A gateway. The default port is the one whose network contains it.
     case gateway(IPAddress, port: PortPath?)
     /// Straight out of a port: the destination itself is the neighbor.
     case port(PortPath)
-    /// Dropped without a word.
+    /// Drops the packet silently.
     case blackhole
     /// Dropped with "communication administratively prohibited".
     case reject

@@ -9,14 +9,11 @@ package struct Router: Sendable, Equatable {
     package var isEnabled = true
     /// Static routes; connected networks follow from the ports' addresses.
     package var routes: [Route] = []
-    /// What filters packets before they are routed, and after.
+    /// Applied before and after routing.
     package var filters = Filters()
-    /// What addresses it translates.
     package var translation = Translation()
-    /// What it says to routers outside by its uplinks; `nil`: nothing.
     package var bgp: BGPSpeaker?
 
-    /// A router without routes.
     package init(path: DevicePath) { self.path = path }
 
     /// Whether the members of a pool are behind one of its addresses.

@@ -92,7 +92,7 @@ extension Topology {
         }
     }
 
-    /// Nothing is routed to those who check members: their port comes and goes.
+    /// Routes can't use the health-check port, because the cluster creates and deletes it.
     private func checksOnly(_ route: String, _ port: PortPath?) -> Problem {
         Problem(
             route,

@@ -2,7 +2,7 @@
 import Fields
 import Wire
 
-/// How hosts of a zone reach each other.
+/// The tunnel settings shared by a set of hosts.
 package struct TunnelZone: Sendable, Equatable {
     /// The encapsulation.
     package enum Encapsulation: String, Sendable, CaseIterable {
@@ -24,7 +24,7 @@ package struct TunnelZone: Sendable, Equatable {
         self.encapsulation = encapsulation
     }
 
-    /// What is left for a guest's layer 3 packet: the underlay's MTU less outer IP, tunnel and inner Ethernet header.
+    /// The guest MTU: the underlay MTU minus the outer IP, tunnel and inner Ethernet headers.
     package func overlayMTU(underlay family: AddressFamily) -> Int {
         let outer = family == .ipv4 ? 20 : 40
         return underlayMTU - outer - (encapsulation == .gre ? GRE.headerLength : 8 + VXLAN.headerLength) - 14

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Networks with addresses to give as bytes; see ``FrozenLayout``.
+/// DHCP subnets as bytes; see ``FrozenLayout``.
 extension ByteWriter {
     mutating func dhcp(_ list: [DHCPSubnet]) {
         self.list(list) { out, subnet in

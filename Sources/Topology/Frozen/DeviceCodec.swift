@@ -100,14 +100,14 @@ extension ByteReader {
     }
 
     mutating func port() throws(MalformedBytes) -> Port {
-        // The MAC that follows from the name would be found for nothing.
+        // Passing the MAC avoids deriving one from the name.
         var port = Port(path: try portPath(), kind: try flag() ? .router : .bridge, mac: .zero)
         port.isEnabled = try flag()
         switch try number(UInt8.self) {
         case 0: break
         case 1: port.attachment = .exterior(host: try name(), interface: try text())
         case 2: port.attachment = .peer(try portPath())
-        case let code: throw MalformedBytes("a port attached in the way \(code), which a later version wrote")
+        case let code: throw MalformedBytes("a port with attachment type \(code), which a later version wrote")
         }
         port.mac = MACAddress(bits: try number(UInt64.self) & 0xffff_ffff_ffff)
         port.addresses = try list { reader throws(MalformedBytes) in try reader.interface() }

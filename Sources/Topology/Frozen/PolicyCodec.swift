@@ -27,7 +27,7 @@ extension ByteWriter {
         }
     }
 
-    /// Which fields there are, which of them are inverted, then the fields in order.
+    /// Writes the presence flags, the inversion flags, then the fields in order.
     mutating func condition(_ condition: Condition) {
         var body = ByteWriter()
         var present: UInt32 = 0
@@ -212,7 +212,7 @@ extension ByteReader {
 }
 
 extension Array where Element: Equatable {
-    /// The place of a case among all, as it is written.
+    /// The stored index of a case.
     fileprivate func code(_ value: Element) -> UInt8 { UInt8(firstIndex(of: value) ?? 0) }
 
     fileprivate func value(_ code: UInt8) throws(MalformedBytes) -> Element {

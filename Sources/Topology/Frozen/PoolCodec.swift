@@ -53,7 +53,7 @@ extension ByteReader {
         var pool = Pool(path: try devicePath())
         let code: UInt8 = try number()
         guard let algorithm = Pool.Algorithm.allCases.first(where: { $0.code == code }) else {
-            throw MalformedBytes("a pool that chooses in the way \(code), which a later version wrote")
+            throw MalformedBytes("a pool with algorithm \(code), which a later version wrote")
         }
         pool.algorithm = algorithm
         pool.persistence = try flag() ? try number() : nil

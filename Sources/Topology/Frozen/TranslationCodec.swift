@@ -61,7 +61,7 @@ extension ByteReader {
         let target = TranslationTarget(
             try address(), try address(), ports: try flag() ? try range() : nil)
         guard (1...TranslationTarget.addressesPerTarget).contains(target.count) else {
-            throw MalformedBytes("addresses to translate to that are none")
+            throw MalformedBytes("an invalid translation target")
         }
         return target
     }

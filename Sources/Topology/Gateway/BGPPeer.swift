@@ -2,79 +2,76 @@
 import Fields
 import Wire
 
-/// A router outside that one of ours speaks BGP with, and what is made of what it says.
+/// An external BGP neighbor and its routing policy.
 package struct BGPPeer: Sendable, Hashable {
-    /// Its address, in a network of the uplink unless ``isFar``.
+    /// The address, in a network of the uplink unless ``isFar``.
     package var address: IPAddress
-    /// Its autonomous system; our own for internal BGP.
+    /// The autonomous system; our own for internal BGP.
     package var system: UInt32
-    /// Whether it is not in the uplink's network, but behind other routers.
+    /// Whether the peer is multihop, outside the uplink's network.
     package var isFar = false
     /// The password of the session (TCP MD5, RFC 2385).
     package var password: String?
-    /// How long it may be silent before the session is over, seconds; ``holdTimes``.
+    /// Hold time in seconds, within ``holdTimes``.
     package var hold: UInt16 = 9
-    /// How its end is seen in less than that (RFC 5880); `nil`: it is not.
+    /// BFD (RFC 5880), which detects failure before the hold time; `nil` disables it.
     package var liveness: Liveness? = Liveness()
-    /// Whether forwarding goes on while either end begins anew (RFC 4724).
+    /// Whether forwarding continues while either end restarts (RFC 4724).
     package var restartsGracefully = true
-    /// Routes that are taken: those that one of these holds; of none, all.
+    /// Import filter; empty accepts all routes.
     package var accepted: [PrefixMatch] = []
-    /// Routes that are not, whatever else is said.
+    /// Rejected routes. Overrides ``accepted``.
     package var refused: [PrefixMatch] = []
-    /// Announcements that it hears: those that one of these holds; of none, all.
+    /// Export filter; empty announces everything.
     package var told: [PrefixMatch] = []
-    /// How many routes it may send before the session is ended; `nil`: as many as there is room for.
+    /// The session ends if the peer sends more routes; `nil`: limited only by capacity.
     package var limit: UInt32?
-    /// How much its routes are preferred, in all of the system; 100 is usual (`LOCAL_PREF`).
+    /// `LOCAL_PREF` of the peer's routes, valid throughout the autonomous system.
     package var preference: UInt16 = 100
-    /// How often our number stands in the path besides once, so that others prefer other ways; ``prependCounts``.
+    /// Extra copies of our AS number in the path, which make it less preferred; within ``prependCounts``.
     package var prepend: UInt8 = 0
-    /// What it is told how much we prefer this way among several to the same system, lower is better
-    /// (`MULTI_EXIT_DISC`); `nil`: nothing.
+    /// `MULTI_EXIT_DISC` for the peer, lower is better; `nil` sends none.
     package var metric: UInt32?
-    /// What announcements to it are marked with (RFC 1997).
+    /// Attached to announcements to the peer (RFC 1997).
     package var communities: [BGPCommunity] = []
 
-    /// When a peer that says nothing is given up.
+    /// BFD timers.
     package struct Liveness: Sendable, Hashable {
-        /// From one packet to the next, milliseconds; ``intervals``.
+        /// Milliseconds between packets, within ``intervals``.
         package var interval: UInt32 = 250
-        /// How many may be missed; ``counts``.
+        /// The detection multiplier, within ``counts``.
         package var count: UInt8 = 3
-        /// What ``interval`` may be.
+        /// Valid range of ``interval``.
         package static let intervals: ClosedRange<UInt32> = 10...60_000
-        /// What ``count`` may be.
+        /// Valid range of ``count``.
         package static let counts: ClosedRange<UInt8> = 2...50
 
-        /// The usual: three quarters of a second.
+        /// The defaults detect a failure in 750 ms.
         package init() {}
     }
 
-    /// What ``hold`` may be, seconds.
+    /// Valid range of ``hold``, in seconds.
     package static let holdTimes: ClosedRange<UInt16> = 3...65_535
-    /// What ``prepend`` may be.
+    /// Valid range of ``prepend``.
     package static let prependCounts: ClosedRange<UInt8> = 0...16
-    /// What ``limit`` may be.
+    /// Valid range of ``limit``.
     package static let limits: ClosedRange<UInt32> = 1...1_000_000
-    /// What ``preference`` may be.
+    /// Valid range of ``preference``.
     package static let preferences: ClosedRange<UInt16> = 0...4095
-    /// Of each list, at most.
+    /// Maximum entries in each list.
     package static let mostListed = 256
-    /// The longest password, bytes.
+    /// The longest password, in bytes.
     package static let longestPassword = 80
 
-    /// A peer with the usual times.
     package init(_ address: IPAddress, system: UInt32) {
         self.address = address
         self.system = system
     }
 }
 
-/// Networks, by how long their prefixes are.
+/// Matches the networks within a prefix by their length.
 package struct PrefixMatch: Sendable, Hashable, CustomStringConvertible {
     package var prefix: Prefix
-    /// Lengths that are meant.
     package var lengths: ClosedRange<Int>
 
     /// As in `10.0.0.0/8`, `10.0.0.0/8 le 24` or `10.0.0.0/8 ge 16 le 24`.
@@ -87,7 +84,7 @@ package struct PrefixMatch: Sendable, Hashable, CustomStringConvertible {
         return text
     }
 
-    /// Reads what ``description`` writes; after `ge` alone all that is longer is meant.
+    /// Parses ``description``. `ge` alone includes all longer prefixes.
     package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         guard let first = words.first, let prefix = try? Prefix(parsing: first), words.count % 2 == 1 else {
@@ -108,22 +105,20 @@ package struct PrefixMatch: Sendable, Hashable, CustomStringConvertible {
         self.init(prefix, lower...upper)
     }
 
-    /// Networks in another one.
     package init(_ prefix: Prefix, _ lengths: ClosedRange<Int>) {
         self.prefix = prefix
         self.lengths = lengths
     }
 }
 
-/// What an announcement is marked with.
+/// A standard or large BGP community.
 package struct BGPCommunity: Sendable, Hashable, CustomStringConvertible {
-    /// Who says what it means.
+    /// The autonomous system that defines the community.
     package var system: UInt32
     package var value: UInt32
-    /// What besides, of a large one (RFC 8092).
+    /// The third part of a large community (RFC 8092).
     package var detail: UInt32?
 
-    /// One of a system.
     init(system: UInt32, value: UInt32, detail: UInt32? = nil) {
         (self.system, self.value, self.detail) = (system, value, detail)
     }
@@ -131,7 +126,7 @@ package struct BGPCommunity: Sendable, Hashable, CustomStringConvertible {
     /// `65001:77`, or a large one `4200000001:1:2`.
     package var description: String { "\(system):\(value)" + (detail.map { ":\($0)" } ?? "") }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let names = ["no-export": 0xff01, "no-advertise": 0xff02] as [String: UInt32]
         if let value = names[text] {

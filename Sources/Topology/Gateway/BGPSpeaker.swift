@@ -2,35 +2,33 @@
 import Fields
 import Wire
 
-/// What a router says of itself to routers outside, by all of its uplinks alike (BGP-4, RFC 4271).
+/// A router's BGP settings, common to all its uplinks (BGP-4, RFC 4271).
 package struct BGPSpeaker: Sendable, Hashable {
-    /// Its autonomous system (RFC 6793).
+    /// The autonomous system (RFC 6793).
     package var system: UInt32
-    /// Its identifier; `nil`: each uplink has its own, its first IPv4 address.
+    /// The router ID. Default: each uplink's first IPv4 address.
     package var identifier: IPv4Address?
-    /// Destinations behind it that others are told of.
     package var announced: [Announcement] = []
-    /// Routes of equal cost to one destination by one uplink, at most; ``pathCounts``.
+    /// Maximum equal-cost routes per destination and uplink, within ``pathCounts``.
     package var maxPaths: UInt8 = 8
-    /// Whether a host with uplinks of its own sends by these, as long as none elsewhere costs less; otherwise by all alike.
+    /// Whether a host prefers its local uplinks unless a remote one is cheaper. Otherwise it uses all equally.
     package var prefersNear = false
-    /// How long an uplink that is cut off from the other hosts goes on announcing, milliseconds; ``patienceTimes``.
+    /// Milliseconds that an uplink keeps announcing while cut off from other hosts, within ``patienceTimes``.
     package var patience: UInt32 = 100
-    /// How long an uplink whose host hears of no leader goes on announcing, milliseconds; ``patienceTimes``. What the host knows stays
-    /// right for a while: others can't change it either, unless the host is left behind.
+    /// Milliseconds that an uplink keeps announcing without a leader, within ``patienceTimes``. The host's topology
+    /// stays valid for a while: other hosts can't change it either, unless they have a leader.
     package var leaderless = usualLeaderless
 
-    /// What ``leaderless`` is unless said.
+    /// Default of ``leaderless``.
     static let usualLeaderless: UInt32 = 60_000
 
-    /// What ``maxPaths`` may be.
+    /// Valid range of ``maxPaths``.
     package static let pathCounts: ClosedRange<UInt8> = 1...32
-    /// What ``patience`` and ``leaderless`` may be, milliseconds.
+    /// Valid range of ``patience`` and ``leaderless``, in milliseconds.
     package static let patienceTimes: ClosedRange<UInt32> = 0...3_600_000
-    /// Of one router, at most.
+    /// Limit per router.
     package static let mostAnnounced = 1024
 
-    /// A router of an autonomous system that announces nothing.
     package init(system: UInt32) { self.system = system }
 
     /// Whether a number may be that of an autonomous system: 0, 23456 and the last ones are reserved (RFC 7607, 6793, 7300).
@@ -41,20 +39,19 @@ package struct BGPSpeaker: Sendable, Hashable {
 
 /// Destinations that a router announces.
 package struct Announcement: Sendable, Hashable {
-    /// In what pieces.
+    /// The granularity of an announcement.
     package enum Form: String, Sendable, CaseIterable {
-        /// All of it as one, as long as the router has any of it.
+        /// One aggregate, while the router has any part of the prefix.
         case whole
-        /// Each network and each address that the router has there.
+        /// Each of the router's networks and addresses within the prefix.
         case each
-        /// Each floating address there of a machine on the uplink's own host: what is for it comes there straight.
+        /// Each floating address in the prefix whose machine is on the uplink's host, so that traffic arrives directly.
         case local
     }
 
     package var prefix: Prefix
     package var form: Form
 
-    /// Destinations, as one unless said.
     package init(_ prefix: Prefix, _ form: Form = .whole) {
         self.prefix = prefix
         self.form = form
@@ -65,7 +62,7 @@ extension Announcement: CustomStringConvertible {
     /// As in `203.0.113.0/24` or `203.0.113.0/24 each`.
     package var description: String { "\(prefix)" + (form == .whole ? "" : " \(form.rawValue)") }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         guard let first = words.first, let prefix = try? Prefix(parsing: first), words.count <= 2 else { return nil }

@@ -1,27 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Whom a host asks where VXLAN end points of others are, and tells what is behind its own: routers or switches that speak BGP with the
-/// address family of Ethernet VPNs (RFC 7432, 8365 and 9136).
+/// A host's BGP EVPN settings (RFC 7432, 8365 and 9136). The host learns external VTEPs from its peers and announces
+/// its own networks.
 package struct EVPNSpeaker: Sendable, Hashable {
-    /// One of them.
+    /// An EVPN neighbor.
     package struct Peer: Sendable, Hashable {
         package var address: IPv4Address
         package var system: UInt32
 
-        /// One of a system.
         package init(_ address: IPv4Address, system: UInt32) { (self.address, self.system) = (address, system) }
     }
 
     /// The host's autonomous system there.
     package var system: UInt32
-    /// Those that it speaks with.
     package var peers: [Peer] = []
 
-    /// A speaker that speaks with nobody.
     package init(system: UInt32) { self.system = system }
 
-    /// Peers of one host, at most.
+    /// Maximum peers per host.
     package static let mostPeers = 64
 }
 
@@ -29,7 +26,7 @@ extension EVPNSpeaker {
     /// As in `192.0.2.4 as 65004`, or `192.0.2.4` of one of the same system.
     func text(of peer: Peer) -> String { "\(peer.address)" + (peer.system == system ? "" : " as \(peer.system)") }
 
-    /// Reads what ``text(of:)`` writes.
+    /// Parses ``text(of:)``.
     func peer(reading text: String) -> Peer? {
         let words = text.split(separator: " ").map(String.init)
         guard let address = words.first.flatMap({ IPv4Address($0) }) else { return nil }
@@ -42,7 +39,7 @@ extension EVPNSpeaker {
 }
 
 extension Topology {
-    /// Ports of a host whose networks are told of by EVPN, in order of name.
+    /// A host's ports that use EVPN, sorted by name.
     package func evpnPorts(of host: String) -> [Port] {
         ports.vxlans.sorted().compactMap { path in
             guard let port = ports[path], port.vxlan?.speaker != nil, case .exterior(host, _) = port.attachment else {
@@ -55,9 +52,9 @@ extension Topology {
     func checkEVPN(of port: Port, on host: String, _ problem: (String, String) -> Void) {
         guard let end = port.vxlan, let speaker = end.speaker else { return }
         if !end.remotes.isEmpty {
-            problem("names end points and peers", "leave one of them out: peers tell of the end points")
+            problem("names end points and peers", "leave one of them out: peers announce the end points")
         }
-        if speaker.peers.isEmpty { problem("has a system and no peers", "say peers: [192.0.2.4 as 65004]") }
+        if speaker.peers.isEmpty { problem("has a system and no peers", "set peers: [192.0.2.4 as 65004]") }
         if speaker.peers.count > EVPNSpeaker.mostPeers {
             problem("names \(speaker.peers.count) peers", "use \(EVPNSpeaker.mostPeers) at most")
         }
@@ -70,7 +67,7 @@ extension Topology {
             if their.system != speaker.system || vxlanLocal(of: other) != local {
                 problem(
                     "has another as or local on host \(host) than \(other.path)",
-                    "a host speaks as one: say the same of both")
+                    "a host has one BGP speaker: use the same settings on both")
             }
             for peer in speaker.peers
             where their.peers.contains(where: { $0.address == peer.address && $0.system != peer.system }) {
@@ -86,7 +83,7 @@ extension Topology {
             port.uplink?.peers.filter { peer in port.addresses.contains { $0.network.contains(peer.address) } } ?? []
         if near.isEmpty {
             problem(
-                "is of a router's port that has no peer in its network",
+                "is set on a router's port that has no peer in its network",
                 "give it an address and a peer, which becomes the address of the network: address: 100.64.9.1/30, peers: [{ address: 100.64.9.2, as: \(speaker.system) }]"
             )
         }
@@ -96,7 +93,7 @@ extension Topology {
         for peer in near where peer.system != speaker.system {
             problem(
                 "is in system \(speaker.system), and the port's peer \(peer.address) in \(peer.system)",
-                "say the same of both: the peer is this network")
+                "use the same settings on both: the peer is this network")
         }
     }
 }

@@ -2,26 +2,24 @@
 import Fields
 import Wire
 
-/// That a bridge's port leads to the same network outside as other ports of the bridge do, on the same host or on others: one of
-/// them at a time carries ("single-active", RFC 7432 section 14.1.1), so that there is no loop.
+/// Marks ports of a bridge, on any hosts, that lead to the same external network. Only one forwards at a time, which
+/// prevents loops ("single-active", RFC 7432 section 14.1.1).
 package struct EthernetSegment: Sendable, Hashable {
-    /// Its name, in its bridge.
+    /// Scoped to the bridge.
     package var name: String
-    /// The port that works and has the highest one carries; of those that have the same the first by name. 0 to 65535.
+    /// 0 to 65535. The working port with the highest preference forwards; the first name wins a tie.
     package var preference: UInt16
 
-    /// A port's part in a segment.
     package init(name: String, preference: UInt16 = 100) { (self.name, self.preference) = (name, preference) }
 }
 
 extension Topology {
-    /// Ports of the segment that a port is in, in order of name; none where it is in none.
+    /// All ports of a port's segment, sorted by name; empty without a segment.
     package func members(ofSegmentAt path: PortPath) -> [Port] {
         guard let segment = ports[path]?.segment else { return [] }
         return ports(of: path.device).filter { $0.segment?.name == segment.name }
     }
 
-    /// What is wrong with a port's part in a segment.
     func checkSegment(of port: Port, _ found: inout [Problem]) {
         guard let segment = port.segment else { return }
         func problem(_ text: String, _ remedy: String) { found.append(Problem(port.path, text, remedy: remedy)) }
@@ -29,7 +27,7 @@ extension Topology {
             return problem("is a router's port in segment \(segment.name)", "put it at a bridge, or remove segment")
         }
         if !isValidName(segment.name) {
-            problem("segment \"\(segment.name)\" is no name", "use letters, digits, - and _")
+            problem("segment \"\(segment.name)\" isn't a valid name", "use letters, digits, - and _")
         }
         if case .peer = port.attachment {
             problem(
@@ -42,7 +40,7 @@ extension Topology {
         if ports.served.isService(port.path) || !port.services.isEmpty {
             problem("is in segment \(segment.name) and has services", "put them at the ports of machines")
         }
-        // Said once, at the later one.
+        // Report the conflict once, at the later port.
         if let other = members(ofSegmentAt: port.path).first(where: {
             $0.path < port.path && $0.vlan != port.vlan
         }) {

@@ -2,10 +2,10 @@
 import Fields
 import Wire
 
-/// How a host is reached by others at addresses that belong to none of its cards: it tells the routers next to it where they are, and
-/// hears from them where others are. It is the host's own, and of no topology: a node needs it to reach the others in the first place.
+/// A host's routed underlay: it announces its loopback addresses to adjacent routers and learns those of other hosts.
+/// It isn't part of the topology, because a node needs it to reach the cluster.
 package struct UnderlayPlan: Sendable, Hashable {
-    /// What it says of itself: its system, and its identifier where that is said.
+    /// The host's autonomous system and optional router ID.
     package var speaker: BGPSpeaker
     package var loopbacks: [IPAddress]
     /// The routers next to it.
@@ -13,17 +13,16 @@ package struct UnderlayPlan: Sendable, Hashable {
     /// The operator's own part of the daemon's configuration.
     package var snippet: String?
 
-    /// Addresses of one host, at most.
+    /// Maximum addresses per host.
     package static let mostLoopbacks = 8
 
-    /// What it is known by among routers: said, or its first IPv4 address, or a number made of the first one.
+    /// The router ID: the configured one, else the first IPv4 address, else derived from the first address.
     package var identifier: IPv4Address {
         if let identifier = speaker.identifier { return identifier }
         for address in loopbacks { if let v4 = address.v4 { return v4 } }
         return IPv4Address(bits: UInt32(truncatingIfNeeded: stableHash("\(loopbacks)")) | 1)
     }
 
-    /// What is wrong with it.
     package var problems: [Problem] {
         var found: [Problem] = []
         func problem(_ reason: String, _ remedy: String, _ peer: BGPPeer? = nil) {
@@ -37,11 +36,11 @@ package struct UnderlayPlan: Sendable, Hashable {
             if loopbacks.prefix(place).contains(address) { problem("has \(address) twice", "leave one of them out") }
             let isNobodys = address.isMulticast || address.isUnspecified || address.isOfThisHost
             if isNobodys || address.v6?.isLinkLocal == true {
-                problem("\(address) is no address of one host", "name one that others reach it at")
+                problem("\(address) isn't a host address", "name one that others reach it at")
             }
         }
         if !speaker.announced.isEmpty { problem("announces its own addresses alone", "leave announce out") }
-        if peers.isEmpty { problem("speaks with nobody", "name peers") }
+        if peers.isEmpty { problem("has no peers", "name peers") }
         if peers.count > Uplink.mostPeers { problem("has \(peers.count) peers", "use \(Uplink.mostPeers) at most") }
         if let snippet, snippet.utf8.count > Uplink.longestSnippet {
             problem("has a snippet of \(snippet.utf8.count) bytes", "use \(Uplink.longestSnippet) at most")
@@ -51,7 +50,7 @@ package struct UnderlayPlan: Sendable, Hashable {
                 problem("is there twice", "leave one of them out", peer)
             }
             if peer.address.v6?.isLinkLocal == true {
-                problem("has an address of a link alone", "name an address that says on which", peer)
+                problem("has a link-local address", "use an address that identifies its link", peer)
             }
             if peer.isFar { problem("is far", "name the routers next to the host", peer) }
             for (reason, remedy) in peer.problems { problem(reason, remedy, peer) }
@@ -59,7 +58,6 @@ package struct UnderlayPlan: Sendable, Hashable {
         return found
     }
 
-    /// A host with some addresses.
     package init(_ loopbacks: [IPAddress], speaker: BGPSpeaker, peers: [BGPPeer]) {
         (self.loopbacks, self.speaker, self.peers) = (loopbacks, speaker, peers)
     }
@@ -67,7 +65,7 @@ package struct UnderlayPlan: Sendable, Hashable {
 
 extension IPAddress {
     fileprivate var isUnspecified: Bool { high | low == 0 }
-    /// Whether it is one of those by which a host means itself.
+    /// Whether the address always refers to the local host.
     fileprivate var isOfThisHost: Bool { family == .ipv4 ? high >> 56 == 127 : high == 0 && low == 1 }
 }
 

@@ -1,16 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What makes a router's port an uplink: a routing daemon on its host speaks with routers outside by the port's addresses,
-/// and what it learns from them are routes of the router.
+/// Makes a router port an uplink. A routing daemon on its host peers with external routers from the port's addresses,
+/// and the router uses the learned routes.
 package struct Uplink: Sendable, Hashable {
-    /// Routers outside that it speaks BGP with.
     package var peers: [BGPPeer] = []
-    /// What is to be in the daemon's configuration besides, in its own language.
+    /// Extra configuration in the daemon's own syntax.
     package var snippet: String?
     package var daemon = Daemon.bird
 
-    /// Routing daemons of others.
+    /// The supported routing daemons.
     package enum Daemon: String, Sendable, CaseIterable {
         /// BIRD 2.
         case bird
@@ -18,25 +17,24 @@ package struct Uplink: Sendable, Hashable {
 
     }
 
-    /// An uplink that speaks with nobody.
     package init() {}
 
-    /// Peers of one uplink, at most.
+    /// Maximum peers per uplink.
     package static let mostPeers = 64
-    /// Communities of a peer that FRRouting takes, at most: they are one line to it.
+    /// Maximum communities per peer with FRRouting, which reads them as one line.
     static let mostFRRCommunities = 64
-    /// The shortest interval of BFD that FRRouting takes, milliseconds.
+    /// The shortest interval of BFD that FRRouting takes, in milliseconds.
     static let leastFRRInterval: UInt32 = 50
-    /// The longest ``snippet``, bytes.
+    /// The longest ``snippet``, in bytes.
     package static let longestSnippet = 65_536
 }
 
 extension Port {
-    /// What the names of ports of daemons end with. No other name has such a sign.
+    /// The suffix of daemon port names. No other name contains `%`.
     static let daemonSuffix = "%daemon"
 
-    /// The port behind which an uplink's daemon is, on the same host; `nil`: it has none. It is part of the uplink: nobody draws
-    /// it, and it goes with the uplink.
+    /// The port of the uplink's daemon, on the same host; `nil` without a daemon. It is implicit, and is deleted with
+    /// the uplink.
     var daemon: Port? {
         guard kind == .router, uplink != nil, case .exterior(let host, _) = attachment else { return nil }
         var port = Port(path: path.daemon, kind: .router, mac: mac)
@@ -47,11 +45,9 @@ extension Port {
 }
 
 extension PortPath {
-    /// Whether it is a port behind which a daemon is.
     package var isDaemon: Bool { name.hasSuffix(Port.daemonSuffix) }
-    /// The port behind which this uplink's daemon is.
     package var daemon: PortPath { PortPath(device: device, name: name + Port.daemonSuffix) }
-    /// The uplink of a daemon's port; of any other, itself.
+    /// The uplink of a daemon port; otherwise the port itself.
     package var uplink: PortPath {
         isDaemon ? PortPath(device: device, name: String(name.dropLast(Port.daemonSuffix.count))) : self
     }
@@ -62,7 +58,6 @@ extension PortPath {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     func checkSpeaker(of router: Router, _ found: inout [Problem]) {
         guard let speaker = router.bgp else {
@@ -70,7 +65,7 @@ extension Topology {
                 found.append(
                     Problem(
                         port.path, "has peers, and its router no autonomous system",
-                        remedy: "say it of the router, as in bgp: { as: 65001 }"))
+                        remedy: "set it on the router, as in bgp: { as: 65001 }"))
             }
             return
         }
@@ -95,7 +90,7 @@ extension Topology {
         guard port.kind == .router else {
             return problem("is a port of a bridge, and has peers", "peers are of ports of routers")
         }
-        if uplink.peers.isEmpty, uplink.snippet == nil { problem("is an uplink that speaks with nobody", "name peers") }
+        if uplink.peers.isEmpty, uplink.snippet == nil { problem("is an uplink without peers", "name peers") }
         guard case .exterior = port.attachment else {
             return problem(
                 "has peers, and no interface to reach them by", "bind it, as in host: h1, interface: eth1")
@@ -126,7 +121,7 @@ extension Topology {
         {
             problem(
                 "is in no network of the port, \(near.map { "\($0.network)" }.joined(separator: ", "))",
-                "correct it, or say far: true of one behind other routers", peer)
+                "correct it, or set far: true for a peer behind other routers", peer)
         }
         for (reason, remedy) in peer.problems { problem(reason, remedy, peer) }
         if uplink.daemon == .frr, peer.communities.count > Uplink.mostFRRCommunities {
@@ -144,7 +139,7 @@ extension Topology {
 }
 
 extension BGPPeer {
-    /// What is wrong with it, whoever's it is.
+    /// Problems that don't depend on where the peer is configured.
     var problems: [(reason: String, remedy: String)] {
         var list: [(reason: String, remedy: String)] = []
         if let password {
@@ -152,7 +147,7 @@ extension BGPPeer {
             if !isPlain || password.utf8.count > BGPPeer.longestPassword {
                 list.append(
                     (
-                        "has a password that daemons can't be told",
+                        "has a password that routing daemons don't accept",
                         "use up to \(BGPPeer.longestPassword) letters, digits and signs but quotes, backslashes and spaces"
                     ))
             }

@@ -2,26 +2,25 @@
 import Fields
 import Wire
 
-/// That a bridge's port leads to VXLAN end points of others (RFC 7348): switches or hosts whose addresses are known, each of which
-/// knows this host's. What is for all goes to each of them; where a station is they learn from what it sends, as this host does.
+/// Connects a bridge port to external VXLAN end points (VTEPs, RFC 7348), which must know this host's address. Floods
+/// go to each VTEP. Both sides learn stations from traffic.
 package struct VXLANEnd: Sendable, Hashable {
     /// The network's identifier, 24 bits.
     package var identifier: UInt32
-    /// The other end points. They reach each other without us.
+    /// The remote VTEPs. They reach each other directly.
     package var remotes: [IPv4Address]
-    /// This host's address for them; `nil`: its own for tunnels.
+    /// The local VTEP address. Default: the host's tunnel address.
     package var local: IPv4Address?
-    /// Who tells of the other end points instead; `nil`: they are known.
+    /// Discovers VTEPs by EVPN; `nil`: they are static.
     package var speaker: EVPNSpeaker?
-    /// UDP port, here and there.
+    /// The local and remote UDP port.
     package var port: UInt16 = VXLAN.port
 
-    /// End points of a network.
     package init(identifier: UInt32, remotes: [IPv4Address]) {
         (self.identifier, self.remotes) = (identifier, remotes.sorted { $0.bits < $1.bits })
     }
 
-    /// Other end points of a network, at most.
+    /// Maximum other end points per network.
     package static let mostRemotes = 256
 }
 
@@ -61,7 +60,7 @@ extension VXLANEnd: Record {
 }
 
 extension PortPath {
-    /// The interface on the host that leads to VXLAN end points of others.
+    /// The host interface that leads to external VTEPs.
     package var vxlanInterface: String {
         let digits = String(stableHash("vxlan \(self)") & 0xff_ffff_ffff, radix: 16)
         return "selx" + String(repeating: "0", count: 10 - digits.count) + digits
@@ -69,7 +68,7 @@ extension PortPath {
 }
 
 extension Topology {
-    /// This host's address for the end points that a port leads to, said or the first that it has for tunnels.
+    /// A port's local VTEP address. Default: the host's first tunnel address.
     package func vxlanLocal(of port: Port) -> IPv4Address? {
         guard let end = port.vxlan, case .exterior(let host, _) = port.attachment else { return nil }
         let own = hosts[host]?.tunnelAddresses ?? [:]
@@ -86,7 +85,6 @@ extension Topology {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     func checkVXLAN(of port: Port, _ found: inout [Problem]) {
         guard let end = port.vxlan else { return }
@@ -94,14 +92,14 @@ extension Topology {
             found.append(Problem("\(port.path) vxlan", reason, remedy: remedy))
         }
         guard port.kind == .bridge || end.speaker != nil else {
-            return problem("is of a router's port", "put it at a port of a bridge, or say as and peers")
+            return problem("is set on a router's port", "put it at a port of a bridge, or set as and peers")
         }
         guard case .exterior(let host, let interface) = port.attachment, interface == port.path.vxlanInterface else {
-            return problem("is of a port that is bound otherwise", "say host, and leave interface and peer out")
+            return problem("is set on a port with another binding", "set host, and leave interface and peer out")
         }
         checkEVPN(of: port, on: host, problem)
         if end.remotes.isEmpty, end.speaker == nil {
-            problem("names no end points", "say vteps: [192.0.2.50], or as and peers")
+            problem("names no end points", "set vteps: [192.0.2.50], or as and peers")
         }
         if end.remotes.count > VXLANEnd.mostRemotes {
             problem("names \(end.remotes.count) end points", "use \(VXLANEnd.mostRemotes) at most")
@@ -109,12 +107,16 @@ extension Topology {
         if let local = vxlanLocal(of: port), end.remotes.contains(local) {
             problem("names \(local), which is this host's own address", "name the others only")
         }
-        for remote in end.remotes where !remote.isHost { problem("names \(remote), which is no host", "correct it") }
-        if let local = end.local, !local.isHost { problem("has local \(local), which is no host", "correct it") }
+        for remote in end.remotes where !remote.isHost {
+            problem("names \(remote), which isn't a host address", "correct it")
+        }
+        if let local = end.local, !local.isHost {
+            problem("has local \(local), which isn't a host address", "correct it")
+        }
         if port.kind == .bridge, !port.addresses.isEmpty {
             problem("is of a port with addresses", "a network has no address: remove them")
         }
-        // One port of the host's is for one of the two: who reads it can't tell them apart.
+        // External VTEPs and cluster tunnels can't share a UDP port: the receiver couldn't distinguish them.
         let own = hosts[host]?.tunnelAddresses.keys.contains { zones[$0]?.encapsulation == .vxlan } ?? false
         if own, end.port == VXLAN.port {
             problem(
@@ -122,7 +124,7 @@ extension Topology {
                 "use tunnel: gre, or udp: with another port that the others know")
         }
         if end.local == nil, !(hosts[host]?.tunnelAddresses.values.contains { $0.v4 != nil } ?? false) {
-            problem("has no address on host \(host)", "say local, or give the host one for tunnels")
+            problem("has no address on host \(host)", "set local, or give the host one for tunnels")
         }
         for other in ports.bound(to: host).values.joined() where other < port.path {
             guard let theirs = ports[other]?.vxlan else { continue }

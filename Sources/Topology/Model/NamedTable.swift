@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import HashTreeCollections
 
-/// Things of tenants by name. A change copies a few nodes of a tree, and what two tables share is compared without a look
-/// inside.
+/// Tenant objects by name. A change copies a few tree nodes, and comparisons skip shared storage.
 package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
     private var tenants = TreeDictionary<String, TreeDictionary<String, Shared>>()
 
     package init() {}
 
-    /// A thing by its name.
     package subscript(_ path: DevicePath) -> Value? {
         get { tenants[path.tenant]?[path.name]?.as(Value.self) }
         set {
@@ -21,26 +19,25 @@ package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
         }
     }
 
-    /// All names, in no order.
+    /// All names, unordered.
     package var keys: some Sequence<DevicePath> {
         tenants.lazy.flatMap { tenant, things in things.keys.lazy.map { DevicePath(tenant: tenant, name: $0) } }
     }
 
-    /// Everything, in no order.
+    /// Everything, unordered.
     package var values: some Sequence<Value> {
-        // A key path of a generic type is made anew each time, at the cost of thousands of instructions.
+        // A generic key path is instantiated on each use, which costs thousands of instructions.
         tenants.values.lazy.flatMap { $0.values.lazy.map { $0.as(Value.self) } }
     }
 
-    /// What belongs to a tenant, in no order.
+    /// A tenant's values, unordered.
     package func values(of tenant: String) -> some Sequence<Value> {
         (tenants[tenant] ?? [:]).values.lazy.map { $0.as(Value.self) }
     }
 
-    /// Whether there is nothing.
     package var isEmpty: Bool { tenants.isEmpty }
 
-    /// Names of what is not the same in both.
+    /// The names whose values differ.
     func changes(to other: Self) -> Set<DevicePath> {
         if self == other { return [] }
         var changed: Set<DevicePath> = []

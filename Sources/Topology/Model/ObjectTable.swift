@@ -51,10 +51,10 @@ extension Topology {
         }
     }
 
-    /// Keys of all objects, in no order.
+    /// Keys of all objects, unordered.
     package var keys: [ObjectKey] { ObjectKind.all.flatMap { keys(of: $0) } }
 
-    /// Keys of the objects of a kind, in no order.
+    /// Keys of the objects of a kind, unordered.
     package func keys(of kind: ObjectKind) -> [ObjectKey] {
         kind.table?.keys(self) ?? objects[kind]?.keys.map { ObjectKey(kind, $0) } ?? []
     }

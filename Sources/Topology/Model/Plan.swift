@@ -2,48 +2,47 @@
 import Fields
 import Wire
 
-/// What has to change so that a drawing becomes true.
+/// The changes that turn the current topology into the desired one.
 package struct Plan: Sendable, Equatable {
-    /// What happens to an object.
+    /// The kind of a change.
     package enum Action: String, Sendable {
         case create
         case update
         case delete
     }
 
-    /// What happens to one object.
+    /// The change to one object.
     package struct Item: Sendable, Equatable {
         package var action: Action
         package var key: ObjectKey
-        /// The object as it is to be; `nil` when it goes.
+        /// The new object; `nil` for a deletion.
         package var object: TopologyObject?
-        /// What is different, in words; empty where only the record of the last `apply` is.
+        /// The differences as text; empty if only the record of the last `apply` differs.
         package var changes: [String]
         /// Whether there is something to show: an update may only record what was applied.
         package var isVisible: Bool { action != .update || !changes.isEmpty }
     }
 
-    /// What happens: first what goes, then what comes, in order of key.
+    /// Deletions first, then the other changes, sorted by key.
     package private(set) var items: [Item] = []
 
-    /// Whether nothing has to change.
     package var isEmpty: Bool { items.isEmpty }
 
-    /// Compares what is there with what is wanted.
+    /// Compares the current topology with the desired one.
     ///
     /// - Parameters:
-    ///   - tenants: whose devices become exactly what is wanted; others stay as they are.
-    ///   - others: hosts and zones that become what is wanted; none of them goes.
-    ///   - running: what the drawing configures of settings that commands change; `nil`: these become exactly as drawn, too.
-    ///   - isRecorded: whether the cluster can record what was applied.
-    ///   - removes: whether devices and ports of the tenants that are not wanted go.
+    ///   - tenants: the tenants to update; others are unchanged.
+    ///   - others: the hosts and zones to update; none is deleted.
+    ///   - running: the manifest's values for settings that commands change; `nil` overwrites these settings too.
+    ///   - isRecorded: whether the cluster can record the applied values.
+    ///   - removes: whether to delete the tenants' devices and ports that aren't desired.
     package init(
         from current: Topology, to wanted: Topology, tenants: Set<String>, others: Set<ObjectKey>,
         running: RunningState? = nil, isRecorded: Bool = true, removes: Bool = true
     ) {
         func isMeant(_ key: ObjectKey) -> Bool {
             if others.contains(key) { return true }
-            // What is linked across tenants comes and goes with the link.
+            // Ports of a link across tenants are created and deleted with the link.
             if key.kind.naming == .ofDevice { return true }
             return key.tenant.map(tenants.contains) ?? false
         }

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// A value behind one reference. A tree's node that is copied then costs one count a value, and trees of all kinds of values
-/// are one type, which the compiler makes once: with one for each kind of value this room took half as long again to build.
+/// A boxed value. Copying a tree node costs one retain per value, and the compiler specializes only one tree type. With
+/// one per value type, this module took 50% longer to build.
 ///
-/// Sendable, as its only subclass holds one constant that is.
+/// Sendable because its only subclass holds one Sendable constant.
 class Shared: @unchecked Sendable, Equatable {
     fileprivate func equals(_ other: Shared) -> Bool { false }
 
     static func == (a: Shared, b: Shared) -> Bool { a === b || a.equals(b) }
 }
 
-/// The value. Who reads one from a tree knows its type: a tree holds values of one type.
+/// The typed box. A tree holds values of one type, so readers know the type.
 final class SharedValue<Value: Sendable & Equatable>: Shared, @unchecked Sendable {
     let value: Value
 

@@ -2,49 +2,45 @@
 import Fields
 import Wire
 
-/// A list of rules, in the manner of iptables: the first that decides wins, and its end lets the packet go on.
+/// A list of rules, as in iptables: the first verdict wins, and a packet without one passes.
 ///
-/// Chains filter what comes into a port, bridge or router and what goes out of it, and other chains jump to them.
+/// Chains filter the inbound and outbound traffic of ports, bridges and routers. Other chains can jump to them.
 package struct Chain: Sendable, Equatable {
-    /// Its name; chains have a set of names of their own in a tenant.
+    /// Unique among the tenant's chains.
     package var path: DevicePath
-    /// The rules, in order.
     package var rules: [Rule] = []
 
-    /// Rules of one chain, at most.
     package static let rulesPerChain = 4096
-    /// Jumps into one another, at most.
+    /// Maximum nesting of jumps.
     package static let depth = 16
 
     package init(path: DevicePath) { self.path = path }
 }
 
-/// What happens to packets that a condition holds for.
+/// A condition, and the action for matching packets.
 package struct Rule: Sendable, Equatable {
-    /// What a rule does.
+    /// The effect of a rule.
     package enum Action: Sendable, Equatable {
-        /// The packet may go on: the filter is over.
+        /// Passes the packet and ends the filter.
         case accept
-        /// The packet is dropped without a word.
+        /// Drops the packet silently.
         case drop
-        /// The packet is dropped, and its sender told: a reset for TCP, otherwise "communication administratively
+        /// Drops the packet and notifies the sender: a reset for TCP, otherwise "communication administratively
         /// prohibited" (RFC 1812 section 5.2.7.1, RFC 4443 section 3.1).
         case reject
-        /// Back to the chain that jumped here; the end where nobody did.
+        /// Returns to the calling chain, or ends the filter if there is none.
         case `return`
-        /// On to the next rule: the packet is only counted.
+        /// Only counts the packet.
         case `continue`
-        /// On to the next rule, with a line in the log.
+        /// Logs the packet and continues.
         case log
-        /// Through another chain of the tenant, by its own name; behind its end, the next rule.
+        /// Runs another chain of the tenant, then continues with the next rule.
         case jump(String)
     }
 
     /// Names the rule in its chain.
     package var id: String
-    /// Which packets it is for.
     package var condition: Condition
-    /// What happens to them.
     package var action: Action
 
     package init(id: String, condition: Condition = Condition(), action: Action) {
@@ -54,16 +50,15 @@ package struct Rule: Sendable, Equatable {
     }
 }
 
-/// What filters a device or port: names of chains of the same tenant.
+/// The chains that filter a device or port, named within its tenant.
 package struct Filters: Sendable, Hashable {
-    /// For what comes in; `nil` lets everything in.
+    /// `nil` passes all packets.
     package var inbound: String?
-    /// For what goes out; `nil` lets everything out.
+    /// `nil` passes all packets.
     package var outbound: String?
 
     package init() {}
 
-    /// Whether there is none.
     package var isEmpty: Bool { inbound == nil && outbound == nil }
 }
 

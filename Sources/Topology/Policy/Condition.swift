@@ -1,13 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// One thing that a condition asks for, or asks not to be there.
+/// One term of a condition, possibly inverted.
 ///
-/// What a packet does not have is neither in a set nor outside it: "not from 10.0.0.0/8" holds for no ARP frame.
+/// A packet that lacks the field matches neither form: "not from 10.0.0.0/8" matches no ARP frame.
 package struct Match<Value: Hashable & Sendable>: Sendable, Hashable {
-    /// What is asked for.
     package var value: Value
-    /// Whether everything else is meant.
     package var isInverted: Bool
 
     package init(_ value: Value, isInverted: Bool = false) {
@@ -16,13 +14,13 @@ package struct Match<Value: Hashable & Sendable>: Sendable, Hashable {
     }
 }
 
-/// Which packets a rule is for: everything that is said must hold.
+/// Selects packets for a rule: all fields that are set must match.
 ///
 /// Ports, groups and devices are named within the tenant of the chain.
 package struct Condition: Sendable, Hashable {
-    /// Ports of the tenant by which the packet came into the device that is filtered, as `device/port`.
+    /// Input ports of the filtered device, as `device/port`.
     package var inPorts: Match<Set<String>>?
-    /// Ports of the tenant by which it leaves that device, as `device/port`; known to outbound chains.
+    /// Output ports of the filtered device, as `device/port`. Outbound chains only.
     package var outPorts: Match<Set<String>>?
     /// A port group that holds the port by which the packet came into the device.
     package var inPortGroup: Match<String>?
@@ -54,7 +52,7 @@ package struct Condition: Sendable, Hashable {
     package var destinationGroup: Match<String>?
     /// Differentiated services code point, 0 to 63 (RFC 2474).
     package var dscp: Match<UInt8>?
-    /// Which fragments; any unless said, and those with ports where ports are asked for.
+    /// Default: `header` if the condition matches on ports, otherwise `any`.
     package var fragment: FragmentPolicy?
 
     /// Source ports of TCP, UDP or SCTP, one of the ranges.
@@ -66,45 +64,39 @@ package struct Condition: Sendable, Hashable {
     /// TCP flags under a mask (RFC 9293 section 3.1).
     package var tcpFlags: Match<FlagsMatch>?
 
-    /// What is known of the connection that the packet belongs to: one of these. Asking makes the connection known, if the
-    /// packet may go on.
+    /// Matches any of these states. Using this field tracks the connection if the packet passes.
     package var states: Set<ConnectionState>?
-    /// Which way the packet goes in its connection.
     package var direction: ConnectionDirection?
 
-    /// Whether the whole is inverted: the rule is for packets that what is said above does not hold for.
+    /// Inverts the whole condition.
     package var isInverted = false
 
     package init() {}
 
-    /// Whether ports or what stands in their place are asked for, which later fragments do not have.
+    /// Whether the condition needs the transport header, which later fragments lack.
     package var readsTransport: Bool {
         sourcePorts != nil || destinationPorts != nil || icmp != nil || tcpFlags != nil
     }
-    /// Whether the connection is asked for.
     package var readsState: Bool { states != nil || direction != nil }
 }
 
-/// A MAC of which some bits count.
+/// A MAC with a bit mask.
 package struct MaskedMAC: Sendable, Hashable {
     /// The address; bits that do not count are 0.
     package var address: MACAddress
     /// The bits that count.
     package var mask: MACAddress
 
-    /// A MAC under a mask.
     package init(_ address: MACAddress, mask: MACAddress = MACAddress(bits: 0xffff_ffff_ffff)) {
         self.address = MACAddress(bits: address.bits & mask.bits)
         self.mask = mask
     }
 
-    /// Whether a MAC is one of those.
     package func contains(_ mac: MACAddress) -> Bool { mac.bits & mask.bits == address.bits }
 }
 
-/// Ports from one to another, both included.
+/// An inclusive range of ports.
 package struct PortRange: Sendable, Hashable, Comparable {
-    /// The first.
     package var first: UInt16
     /// The last, not before the first.
     package var last: UInt16
@@ -116,7 +108,6 @@ package struct PortRange: Sendable, Hashable, Comparable {
 
     /// By the first, then by the last.
     package static func < (a: PortRange, b: PortRange) -> Bool { (a.first, a.last) < (b.first, b.last) }
-    /// Whether it holds a port.
     package func contains(_ port: UInt16) -> Bool { first <= port && port <= last }
 }
 
@@ -124,7 +115,7 @@ package struct PortRange: Sendable, Hashable, Comparable {
 package struct ICMPMatch: Sendable, Hashable {
     /// The type (RFC 792, 4443).
     package var type: UInt8
-    /// The code; any unless said.
+    /// `nil` matches any.
     package var code: UInt8?
 
     package init(type: UInt8, code: UInt8? = nil) {
@@ -137,43 +128,42 @@ package struct ICMPMatch: Sendable, Hashable {
 package struct FlagsMatch: Sendable, Hashable {
     /// The flags that count, FIN being bit 0.
     package var mask: UInt16
-    /// Those of them that are set.
+    /// The required values of the masked flags.
     package var value: UInt16
 
-    /// Flags under a mask.
     package init(mask: UInt16, value: UInt16) {
         self.mask = mask
         self.value = value & mask
     }
 }
 
-/// Which fragments of packets a rule is for.
+/// The fragments that a rule matches.
 package enum FragmentPolicy: String, Sendable, CaseIterable {
     /// Whole packets and all fragments.
     case any
     case unfragmented
-    /// Whole packets and first fragments: what has a transport header.
+    /// Whole packets and first fragments, which have a transport header.
     case header
-    /// Fragments behind the first: what has none.
+    /// Later fragments, which have no transport header.
     case nonheader
 }
 
-/// What is known of a packet's connection.
+/// The tracking state of a packet's connection.
 package enum ConnectionState: String, Sendable, CaseIterable {
-    /// Nobody let a packet of it through yet.
+    /// No packet of the connection has passed yet.
     case new
-    /// A packet of it was let through.
+    /// A packet of the connection has passed.
     case established
-    /// It is an error that tells of a packet of a connection that is known.
+    /// An error message about a tracked connection.
     case related
-    /// It can't be part of any: a TCP segment without a connection that may not begin one, or broken.
+    /// A malformed packet, or an untracked TCP segment that can't open a connection.
     case invalid
 }
 
-/// Which way a packet goes in its connection.
+/// The direction of a packet in its connection.
 package enum ConnectionDirection: String, Sendable, CaseIterable {
-    /// As the first packet went.
+    /// From the initiator.
     case forward
-    /// Back to who began it.
+    /// To the initiator.
     case `return`
 }

@@ -2,12 +2,12 @@
 import Fields
 import Wire
 
-/// Ports that rules name together. Which they are, the ports say: see ``Port/groups``.
+/// A named set of ports for rules. Ports declare membership in ``Port/groups``.
 package struct PortGroup: Sendable, Equatable {
-    /// Its name; port groups have a set of names of their own in a tenant.
+    /// Unique among the tenant's port groups.
     package var path: DevicePath
-    /// Whether its ports stand in for each other: what leaves by one may come back by any of them. What the hosts of all
-    /// have to know of a connection they are told before its first packet goes on.
+    /// Whether replies may arrive on any port of the group. Connection state is replicated to all their hosts before
+    /// the first packet is forwarded.
     package var isStateful = false
 
     package init(path: DevicePath) { self.path = path }
@@ -15,12 +15,11 @@ package struct PortGroup: Sendable, Equatable {
 
 /// Addresses that rules name together: thousands cost no more than one.
 package struct AddressGroup: Sendable, Equatable {
-    /// Its name; address groups have a set of names of their own in a tenant.
+    /// Unique among the tenant's address groups.
     package var path: DevicePath
     /// The addresses, IPv4 and IPv6.
     package var members: Set<Prefix> = []
 
-    /// Members of one group, at most.
     package static let membersPerGroup = 65_536
 
     package init(path: DevicePath) { self.path = path }

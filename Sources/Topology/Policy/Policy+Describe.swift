@@ -2,7 +2,7 @@
 import Fields
 import Wire
 
-/// Rules as people write and read them, the same in manifests, JSON and tables.
+/// Text forms of rules, shared by manifests, JSON and tables.
 extension Rule: CustomStringConvertible {
     /// As in `drop source 10.0.0.0/8, protocol tcp, destinationPort 22`.
     package var description: String {
@@ -25,7 +25,7 @@ extension Rule.Action: CustomStringConvertible {
         }
     }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let simple: [Rule.Action] = [.accept, .drop, .reject, .return, .continue, .log]
         if let action = simple.first(where: { $0.description == text }) {
@@ -42,7 +42,7 @@ extension MaskedMAC: CustomStringConvertible {
     /// As in `02:00:00:00:00:01`, `02:00:00:00:00:00/ff:00:00:00:00:00`.
     package var description: String { mask.bits == 0xffff_ffff_ffff ? "\(address)" : "\(address)/\(mask)" }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count <= 2, let address = parts.first.flatMap({ MACAddress(String($0)) }) else { return nil }
@@ -75,7 +75,7 @@ extension FlagsMatch: CustomStringConvertible {
             .map { (value >> UInt16($0.offset) & 1 == 1 ? "" : "!") + $0.element }.joined(separator: ",")
     }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         var (mask, value) = (UInt16(0), UInt16(0))
         for part in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -92,7 +92,7 @@ extension FlagsMatch: CustomStringConvertible {
 }
 
 extension PortRange {
-    /// Reads what ``description`` writes. What ends before it begins is read: validation tells.
+    /// Parses ``description``. Accepts a reversed range; validation reports it.
     package init?(_ text: String) {
         let parts = text.split(separator: "-", omittingEmptySubsequences: false)
         guard let first = parts.first.flatMap({ UInt16($0) }), parts.count <= 2 else { return nil }
@@ -106,7 +106,7 @@ extension PortRange {
 }
 
 extension ICMPMatch {
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard let type = parts.first.flatMap({ UInt8($0) }), parts.count <= 2 else { return nil }

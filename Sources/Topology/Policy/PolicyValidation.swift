@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What can be wrong with filters, chains and groups.
+/// Validation of filters, chains and groups.
 extension Topology {
     /// A chain of a tenant, by its own name.
     package func chain(_ name: String, of tenant: String) -> Chain? {
@@ -31,7 +31,7 @@ extension Topology {
         }
     }
 
-    /// Whether chains come back to themselves or go too deep, over all of a tenant: a change of one may close a ring of others.
+    /// Checks for cycles and excessive depth in all chains of a tenant: one change may close a cycle through others.
     func checkJumps(of tenant: String, _ found: inout [Problem]) {
         for chain in chains.values(of: tenant) { checkJumps(from: chain, &found) }
     }
@@ -59,7 +59,7 @@ extension Topology {
         }
     }
 
-    /// The way by which a chain comes back to itself.
+    /// A path of jumps that returns to the chain.
     private func cycle(from chain: Chain) -> [String]? {
         var seen: Set<DevicePath> = []
         func walk(_ current: Chain, _ way: [String]) -> [String]? {
@@ -73,7 +73,7 @@ extension Topology {
         return walk(chain, [chain.path.name])
     }
 
-    /// A way of jumps that is too long; there is no cycle on it, or that is told instead.
+    /// A path of jumps that is too deep. Cycles are reported separately.
     private func tooDeep(from chain: Chain) -> [String]? {
         var deepest: [DevicePath: Int] = [:]
         func walk(_ current: Chain, _ way: [String]) -> [String]? {
@@ -112,13 +112,13 @@ extension Topology {
         if sides.count == 2, Set(sides[0].value.map(\.family)).isDisjoint(with: Set(sides[1].value.map(\.family))) {
             problem("source and destination are of different families", "use IPv4 or IPv6 for both")
         }
-        for side in sides where side.value.isEmpty { problem("names no addresses", "say at least one prefix") }
+        for side in sides where side.value.isEmpty { problem("names no addresses", "name at least one prefix") }
         if let etherType = condition.etherType, !etherType.isInverted, !families.isEmpty {
             let wanted: UInt16 = families.contains(.ipv4) ? EtherType.ipv4 : EtherType.ipv6
             if families.count == 1, etherType.value != wanted {
                 problem(
                     "asks for EtherType \(EtherType.name(of: etherType.value)) and for \(families.contains(.ipv4) ? "IPv4" : "IPv6") addresses",
-                    "leave the EtherType out: the addresses say it")
+                    "leave the EtherType out: the addresses imply it")
             }
         }
         let ip = condition.ipProtocol
@@ -126,11 +126,11 @@ extension Topology {
         if hasPorts {
             let carriers = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp]
             if ip == nil || ip?.isInverted == true || !carriers.contains(ip?.value ?? 0) {
-                problem("asks for ports without a protocol that has them", "say protocol: tcp, udp or sctp")
+                problem("asks for ports without a protocol that has them", "set protocol: tcp, udp or sctp")
             }
         }
         for ranges in [condition.sourcePorts, condition.destinationPorts].compactMap({ $0 }) {
-            if ranges.value.isEmpty { problem("names no ports", "say at least one port") }
+            if ranges.value.isEmpty { problem("names no ports", "name at least one port") }
             for range in ranges.value.sorted() where range.first > range.last {
                 problem("range \(range) ends before it begins", "write \(range.last)-\(range.first)")
             }
@@ -138,13 +138,13 @@ extension Topology {
         if condition.icmp != nil,
             ip == nil || ip?.isInverted == true || ![IPProtocol.icmp, IPProtocol.icmpv6].contains(ip?.value ?? 0)
         {
-            problem("asks for an ICMP type without the protocol", "say protocol: icmp or icmpv6")
+            problem("asks for an ICMP type without the protocol", "set protocol: icmp or icmpv6")
         }
         if let flags = condition.tcpFlags {
             if ip?.value != IPProtocol.tcp || ip?.isInverted == true {
-                problem("asks for TCP flags without the protocol", "say protocol: tcp")
+                problem("asks for TCP flags without the protocol", "set protocol: tcp")
             }
-            if flags.value.mask == 0 { problem("names no TCP flags", "say at least one, as in syn,!ack") }
+            if flags.value.mask == 0 { problem("names no TCP flags", "name at least one, as in syn,!ack") }
         }
         if condition.fragment == .nonheader, condition.readsTransport {
             problem(
@@ -152,7 +152,7 @@ extension Topology {
                 "use fragment: header, or leave the fragment out")
         }
         if let states = condition.states, states.isEmpty {
-            problem("names no state", "say new, established, related or invalid")
+            problem("names no state", "use new, established, related or invalid")
         }
     }
 

@@ -2,53 +2,49 @@
 import Fields
 import Wire
 
-/// A group of ports, with what their machines may get and send.
+/// A group of ports, with rules for their machines' traffic.
 ///
-/// A machine in a group gets what a rule of one of its groups lets in and the answers to what it sent, and nothing else. It
-/// sends what it likes, unless a group of it has rules for that: then it sends what they let out, and answers. What its
-/// machine says of itself is held to the port's MAC and addresses. Which ports are in a group, the ports say: see
-/// ``Port/security``. Rules of chains may name it as a port group.
+/// A machine receives only replies and packets that an inbound rule of its groups allows. It may send anything unless
+/// one of its groups has outbound rules; then it sends only replies and allowed packets. It must use the port's MAC and
+/// addresses. Ports declare membership in ``Port/security``. Chains may name the group as a port group.
 package struct SecurityGroup: Sendable, Equatable {
-    /// Its name; security groups and port groups of a tenant share one set of names.
+    /// Security groups and port groups of a tenant share one namespace.
     package var path: DevicePath
-    /// What its machines may get.
+    /// Allowed traffic to the machines.
     package var inward: [SecurityRule] = []
-    /// What its machines may send; anything when it is empty.
+    /// Allowed traffic from the machines; empty allows all.
     package var outward: [SecurityRule] = []
 
-    /// Rules of one group, at most, either way.
+    /// Limit for each direction.
     package static let rulesPerGroup = 512
-    /// Groups that one port is in, at most.
     package static let groupsPerPort = 8
-    /// What a port's machine may send as besides its own addresses, at most.
+    /// Maximum size of ``Port/allowed``.
     package static let allowedPerPort = 64
 
     /// A group that lets nothing in.
     package init(path: DevicePath) { self.path = path }
 }
 
-/// Something that a security group lets pass: everything that is said must hold.
+/// Traffic that a security group allows: all fields that are set must match.
 package struct SecurityRule: Sendable, Hashable {
-    /// Who is on the other side.
+    /// The other end of a connection.
     package enum Remote: Sendable, Hashable {
         case anyone
-        /// Whoever has one of these addresses.
         case networks(Set<Prefix>)
         /// Machines of a security group of the tenant.
         case group(String)
-        /// Whoever has an address of an address group of the tenant.
+        /// An address group of the tenant.
         case addressGroup(String)
     }
 
     /// Names the rule in its list.
     package var id: String
-    /// IP protocol; any unless said.
+    /// `nil` matches any.
     package var ipProtocol: UInt8?
-    /// Destination ports of TCP, UDP or SCTP; all unless said.
+    /// Destination ports of TCP, UDP or SCTP; empty matches all.
     package var ports: Set<PortRange> = []
     /// ICMP or ICMPv6 type.
     package var icmp: ICMPMatch?
-    /// Who is on the other side.
     package var remote = Remote.anyone
 
     /// A rule for everything.
@@ -58,10 +54,9 @@ package struct SecurityRule: Sendable, Hashable {
 /// An address, or a network of them, that a machine may send from besides its own.
 package struct AllowedAddress: Sendable, Hashable, Comparable {
     package var prefix: Prefix
-    /// The MAC that goes with them; the port's own unless said.
+    /// Default: the port's MAC.
     package var mac: MACAddress?
 
-    /// An address, or a network of them.
     package init(_ prefix: Prefix, mac: MACAddress? = nil) {
         self.prefix = prefix
         self.mac = mac
@@ -79,7 +74,7 @@ extension AllowedAddress: CustomStringConvertible {
     /// As in `10.0.0.9/32`, `10.0.0.9/32 02:00:00:00:00:09`.
     package var description: String { mac.map { "\(prefix) \($0)" } ?? "\(prefix)" }
 
-    /// Reads what ``description`` writes; an address alone is a network of one.
+    /// Parses ``description``; an address alone is a network of one.
     package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         guard words.count == 1 || words.count == 2 else { return nil }
@@ -129,7 +124,7 @@ extension SecurityRule {
         case (.networks(let networks), false): condition.destinations = Match(networks)
         case (.addressGroup(let name), true): condition.sourceGroup = Match(name)
         case (.addressGroup(let name), false): condition.destinationGroup = Match(name)
-        // Who sends is known by where it came in, whatever its address became on the way.
+        // Identify the sender by its ingress port, because its address may have been translated.
         case (.group(let name), true): condition.ingressPortGroup = Match(name)
         case (.group(let name), false): condition.destinationGroup = Match(members(name))
         }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What can be wrong with security groups.
+/// Validation of security groups.
 extension Topology {
     /// Whether a name is that of a group of ports, with rules or without.
     func isPortGroup(_ name: String, of tenant: String) -> Bool {
@@ -40,7 +40,7 @@ extension Topology {
                             remedy: "add it to tenant \(tenant), or name another"))
                     continue
                 }
-                // Of what a chain can ask for, this is a part.
+                // Security rules are a subset of chain conditions.
                 var condition = rule.condition(isInward: word == "in") { _ in "" }
                 if case .group = rule.remote {
                     (condition.ingressPortGroup, condition.destinationGroup) = (nil, nil)

@@ -2,9 +2,9 @@
 import Fields
 import Wire
 
-/// What operators set for a tenant as a whole: how many connections it may have, and how long idle ones are known.
+/// A tenant's connection limits and idle timeouts, set by operators.
 package struct TenantSettings: Sendable, Equatable {
-    /// Bounds of what one host keeps for the tenant. What is not said is as ``TenantLimits/standard``.
+    /// The tenant's limits on each host. Defaults: ``TenantLimits/standard``.
     package enum Limit: String, Sendable, CaseIterable {
         /// Connections of all its ports.
         case connections
@@ -16,7 +16,7 @@ package struct TenantSettings: Sendable, Equatable {
         case translationsPerPort
     }
 
-    /// How long connections are known after their last packet.
+    /// Idle timeouts of connections.
     package enum Lifetime: String, Sendable, CaseIterable {
         case tcpOpening, tcpEstablished, tcpClosing, tcpClosed, unanswered, udp, icmp, other
     }
@@ -29,10 +29,9 @@ package struct TenantSettings: Sendable, Equatable {
 
     /// The largest bound that may be set.
     package static let largestLimit: UInt32 = 1_048_576
-    /// The longest lifetime that may be set, seconds: a week.
+    /// The longest lifetime that may be set, in seconds: a week.
     package static let longestLifetime: UInt32 = 604_800
 
-    /// Settings that say nothing.
     package init(name: String) { self.name = name }
 
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Translations as people write and read them.
+/// Text forms of translations.
 extension TranslationRule: CustomStringConvertible {
     /// As in `masquerade protocol tcp, source 10.0.0.0/8`.
     package var description: String {
@@ -22,7 +22,7 @@ extension TranslationRule.Action: CustomStringConvertible {
         }
     }
 
-    /// Reads what ``description`` writes. Ranges that end before they begin are read: validation tells.
+    /// Parses ``description``. Accepts reversed ranges; validation reports them.
     package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         switch (words.first, words.count) {
@@ -46,7 +46,7 @@ extension TranslationTarget: CustomStringConvertible {
         return ports.map { "\(addresses) port \($0)" } ?? addresses
     }
 
-    /// Reads what ``description`` writes.
+    /// Parses ``description``.
     package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         guard words.count == 1 || words.count == 3 && words[1] == "port" else { return nil }
@@ -70,7 +70,7 @@ extension FloatingAddress: CustomStringConvertible {
 }
 
 extension Translation {
-    /// A rule by its place in the order in which rules are counted: virtual addresses are behind the others.
+    /// The rule at a counter index. Virtual addresses follow the other rules.
     package func rule(_ place: Int) -> (list: String, id: String, text: String)? {
         if rules.indices.contains(place) { return ("nat", rules[place].id, rules[place].description) }
         guard virtual.indices.contains(place - rules.count) else { return nil }

@@ -2,29 +2,26 @@
 import Fields
 import Wire
 
-/// What a router translates addresses to.
+/// A router's NAT configuration.
 ///
-/// Packets are translated as they come, before they are filtered and routed, in their destination; and after that, as they
-/// leave, in their source. Filters see machines by their own addresses, whichever way packets go.
+/// Destinations are translated before filtering and routing, sources afterwards. Filters therefore see the machines'
+/// own addresses in both directions.
 package struct Translation: Sendable, Hashable {
-    /// Rules for the first packet of each connection; of those that change one side the first that matches decides. What
-    /// was decided holds as long as the connection, and a rule for it is there.
+    /// Rules for the first packet of a connection; the first match wins for each side. The result lasts as long as both
+    /// the connection and a rule for it exist.
     package var rules: [TranslationRule] = []
     /// Addresses that stand for one machine each.
     package var floating: [FloatingAddress] = []
 
-    /// Addresses behind which pools of servers are.
     package var virtual: [VirtualAddress] = []
 
-    /// Rules of one router, at most.
     package static let rulesPerRouter = 1024
-    /// Floating addresses of one router, at most.
     package static let floatingPerRouter = 4096
 
     package init() {}
 
-    /// Addresses besides its own that the router answers for in its networks: those that sources become, those whose
-    /// ports it forwards, floating and virtual ones.
+    /// Additional addresses that the router answers for in its networks: SNAT, port-forwarding, floating and virtual
+    /// addresses.
     package var answered: Set<IPAddress> {
         var answered = Set(floating.map(\.address)).union(virtual.map(\.address))
         for rule in rules {
@@ -45,12 +42,12 @@ package struct Translation: Sendable, Hashable {
     package var isEmpty: Bool { rules.isEmpty && floating.isEmpty && virtual.isEmpty }
 }
 
-/// An address that stands for a machine, whatever the protocol, both ways and without state: a floating IP.
+/// A floating IP: stateless one-to-one NAT for all protocols, in both directions.
 package struct FloatingAddress: Sendable, Hashable {
-    /// The address that others see.
+    /// The external address.
     package var address: IPAddress
     package var target: IPAddress
-    /// The router's port towards those others; `nil`: the one whose network holds ``address``.
+    /// The router's external port. Default: the port whose network contains ``address``.
     package var port: String?
 
     package init(_ address: IPAddress, target: IPAddress, port: String? = nil) {
@@ -60,9 +57,9 @@ package struct FloatingAddress: Sendable, Hashable {
     }
 }
 
-/// How the connections are translated that a condition holds for.
+/// A NAT rule for the connections that match a condition.
 package struct TranslationRule: Sendable, Hashable {
-    /// What a rule does.
+    /// The translation to apply.
     package enum Action: Sendable, Hashable {
         /// The destination becomes one of these: port forwarding.
         case destination(TranslationTarget)
@@ -70,15 +67,14 @@ package struct TranslationRule: Sendable, Hashable {
         case source(TranslationTarget)
         /// The source becomes the address of the port that the packet leaves by, with one of these ports.
         case masquerade(PortRange?)
-        /// Nothing is changed: no later rule is asked.
+        /// Translates nothing and skips later rules.
         case accept
     }
 
     /// Names the rule in its router.
     package var id: String
-    /// Which connections it is for. Nothing may be asked for that differs among the packets of a connection.
+    /// May use only fields that are constant within a connection.
     package var condition: Condition
-    /// What happens to them.
     package var action: Action
 
     package init(id: String, condition: Condition = Condition(), action: Action) {
@@ -90,14 +86,12 @@ package struct TranslationRule: Sendable, Hashable {
 
 /// Addresses and ports to translate to.
 package struct TranslationTarget: Sendable, Hashable {
-    /// The first address.
     package var first: IPAddress
     /// The last, not before the first.
     package var last: IPAddress
     /// The ports; `nil` leaves a destination's as it is, and takes a source's from ``PortRange/translation``.
     package var ports: PortRange?
 
-    /// Addresses of one target, at most.
     package static let addressesPerTarget = 256
 
     package init(_ first: IPAddress, _ last: IPAddress? = nil, ports: PortRange? = nil) {
@@ -106,7 +100,7 @@ package struct TranslationTarget: Sendable, Hashable {
         self.ports = ports
     }
 
-    /// How many addresses there are; more than ``addressesPerTarget`` are not counted.
+    /// The number of addresses. Counting stops beyond ``addressesPerTarget``.
     package var count: Int {
         guard first.family == last.family, first <= last else { return 0 }
         let distance: UInt64
@@ -124,11 +118,11 @@ package struct TranslationTarget: Sendable, Hashable {
 }
 
 extension PortRange {
-    /// The ports that sources are translated to unless a rule says others: all but the well-known ones.
+    /// Default SNAT ports: all but the well-known ports.
     package static let translation = PortRange(1024, 65_535)
 }
 
-/// Ports of one address that a host translates sources to: blocks of them belong to one host at a time.
+/// Blocks of an address's SNAT ports. A block belongs to one host at a time.
 package enum PortBlock {
     /// Ports of a block.
     package static let size = 64
@@ -155,7 +149,7 @@ package enum PortBlock {
         return ranges
     }
 
-    /// The pool that an address of a router is.
+    /// The name of the lease pool for a router's address.
     package static func pool(_ address: IPAddress, of router: DevicePath) -> String { "nat/\(router)/\(address)" }
 
     /// The router whose deletion ends the leases of a pool.
@@ -163,7 +157,7 @@ package enum PortBlock {
         read(pool: pool).map { ObjectKey(Router.kind, $0.router) }
     }
 
-    /// Reads what ``pool(_:of:)`` writes.
+    /// Parses ``pool(_:of:)``.
     package static func read(pool: String) -> (router: DevicePath, address: IPAddress)? {
         let parts = pool.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count == 4, parts[0] == "nat", let address = IPAddress(String(parts[3])),

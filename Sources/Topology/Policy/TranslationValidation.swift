@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What can be wrong with a router's translations.
+/// Validation of a router's translations.
 extension Topology {
     func checkTranslation(of router: Router, _ found: inout [Problem]) {
         let translation = router.translation
@@ -52,7 +52,7 @@ extension Topology {
             let ip = condition.ipProtocol
             let carriers = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp]
             if target.ports != nil, ip == nil || ip?.isInverted == true || !carriers.contains(ip?.value ?? 0) {
-                problem("translates ports without a protocol that has them", "say protocol: tcp, udp or sctp")
+                problem("translates ports without a protocol that has them", "set protocol: tcp, udp or sctp")
             }
         }
         if !isSource, condition.outPorts != nil || condition.outPortGroup != nil {
@@ -66,7 +66,7 @@ extension Topology {
         if ports.first > ports.last {
             problem("range \(ports) ends before it begins", "write \(ports.last)-\(ports.first)")
         } else if ports.first == 0 {
-            problem("port 0 is none", "begin at 1")
+            problem("port 0 isn't valid", "begin at 1")
         }
     }
 
@@ -83,7 +83,7 @@ extension Topology {
                 "use fewer, or several rules")
         }
         for address in [target.first, target.last] where !isHost(address) {
-            problem("\(address) is no address of a machine", "name addresses that machines can have")
+            problem("\(address) isn't a valid machine address", "name addresses that machines can have")
             break
         }
         let families = Set(
@@ -126,7 +126,7 @@ extension Topology {
                 problem("stands for \(floating.target), of the other family", "use IPv4 with IPv4, IPv6 with IPv6")
             }
             for address in [floating.address, floating.target] where !isHost(address) {
-                problem("\(address) is no address of a machine", "name addresses that machines can have")
+                problem("\(address) isn't a valid machine address", "name addresses that machines can have")
             }
             if let holder = own.first(where: { $0.addresses.contains { $0.address == floating.address } }) {
                 problem("is the router's own, of port \(holder.path)", "use another, or a dnat rule")
@@ -140,9 +140,9 @@ extension Topology {
                 }
             } else if near == nil {
                 problem(
-                    "is in no network of the router", "say which port leads to those who use it, as in port: uplink")
+                    "is in no network of the router", "set the router's external port, as in port: uplink")
             }
-            // What the machine sends by one port can say one address only.
+            // A machine can have only one source address per router port.
             let seen = FloatingAddress(
                 floating.target, target: floating.target, port: floating.port ?? near?.path.name)
             if !targets.insert(seen).inserted {

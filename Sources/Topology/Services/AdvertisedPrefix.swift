@@ -2,28 +2,27 @@
 import Fields
 import Wire
 
-/// What machines of an IPv6 network on a bridge are told of it by router advertisements (RFC 4861): they make themselves
-/// addresses in it (RFC 4862), and send what is for elsewhere to the bridge's router.
+/// An IPv6 prefix in a bridge's router advertisements (RFC 4861). Machines autoconfigure addresses in it (RFC 4862) and
+/// use the bridge's router as their gateway.
 package struct AdvertisedPrefix: Sendable, Hashable {
-    /// The network. Machines make themselves addresses in one of /64 only.
+    /// Autoconfiguration requires a /64.
     package var prefix: Prefix
-    /// Whether the bridge's router that has an address in it says that it is the way to everywhere.
+    /// Whether the router with an address in the prefix is advertised as default router.
     package var isRouted = true
-    /// Servers of names (RFC 8106).
+    /// DNS servers (RFC 8106).
     package var nameServers: [IPAddress] = []
-    /// Domains that are tried for names without one (RFC 8106).
+    /// DNS search list (RFC 8106).
     package var search: [String] = []
-    /// Bytes of the largest packet; unless said what tunnels leave room for.
+    /// In bytes. Default: the overlay MTU.
     package var mtu: Int?
-    /// How long addresses last that machines made themselves, from the last advertisement on, seconds. For half as long they
-    /// are taken for what is new.
+    /// Valid lifetime of autoconfigured addresses, in seconds. The preferred lifetime is half of it.
     package var lifetime: UInt32 = 86_400
 
-    /// Networks of one bridge, at most: what is said of all fits one packet.
+    /// Ensures that all prefixes of a bridge fit one packet.
     package static let perBridge = 8
-    /// ``nameServers`` and ``search`` domains, at most.
+    /// Maximum number of ``nameServers`` and ``search`` domains.
     package static let entries = 8
-    /// Bounds of ``lifetime``: an hour to a year. Less than the time between some advertisements would not last.
+    /// An hour to a year: ``lifetime`` must span several advertisements.
     package static let lifetimes: ClosedRange<UInt32> = 3600...31_536_000
 
     package init(_ prefix: Prefix) { self.prefix = prefix }
@@ -62,7 +61,6 @@ extension AdvertisedPrefix: Record {
     }
 }
 
-/// What can be wrong with them.
 extension Topology {
     func checkAdvertised(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.advertised.count > AdvertisedPrefix.perBridge {

@@ -2,59 +2,55 @@
 import Fields
 import Wire
 
-/// What machines of a network on a bridge are told when they ask for an address, by DHCP (RFC 2131, 2132) or DHCPv6 (RFC 8415).
+/// The DHCP (RFC 2131, 2132) or DHCPv6 (RFC 8415) settings of a network on a bridge.
 ///
-/// A machine gets the address that ``hosts`` or its port say; any other one an address of ``ranges``, for a time.
+/// A machine gets its address from ``hosts`` or its port. Other machines lease one from ``ranges``.
 package struct DHCPSubnet: Sendable, Hashable {
     package var subnet: Prefix
     /// Addresses for machines that have none of their own.
     package var ranges: [DHCPRange] = []
     /// Machines with addresses of their own, besides those that ports name.
     package var hosts: [DHCPHost] = []
-    /// The address that answers come from; unless said the router's, or where there is none the network's first.
+    /// The source of replies. Default: the router's address, or else the network's first.
     package var server: IPAddress?
-    /// The machines' router; unless said that of the bridge in the network, if there is one.
+    /// The gateway. Default: the bridge's router in this network, if any.
     package var router: IPAddress?
-    /// Servers of names, of which the first is asked first.
+    /// DNS servers in order of preference.
     package var nameServers: [IPAddress] = []
     /// The domain of the machines' names.
     package var domain: String?
-    /// Domains that are tried for names without one (RFC 3397).
+    /// DNS search list (RFC 3397).
     package var search: [String] = []
     package var timeServers: [IPAddress] = []
-    /// Bytes of the largest packet; unless said what tunnels leave room for.
+    /// In bytes. Default: the overlay MTU.
     package var mtu: Int?
-    /// How long a lease lasts, seconds.
+    /// In seconds.
     package var lease: UInt32 = 3600
     /// Networks behind other routers than ``router`` (RFC 3442).
     package var routes: [DHCPRoute] = []
-    /// What to start a machine from over the network, and from which server; of IPv6 as a URL (RFC 5970).
+    /// The file for network boot; a URL for IPv6 (RFC 5970).
     package var bootFile: String?
     /// See ``bootFile``.
     package var bootServer: IPAddress?
-    /// Whether machines of an IPv6 network are told everything but addresses, which they make themselves.
+    /// Whether DHCPv6 provides only options, while machines autoconfigure their addresses.
     package var isStateless = false
     /// Options by number, as they go over the wire.
     package var options: [UInt8: [UInt8]] = [:]
 
-    /// Networks of one bridge, at most.
     package static let perBridge = 16
-    /// Addresses of ``ranges``, at most.
+    /// Maximum number of addresses of ``ranges``.
     package static let addressesPerSubnet = 65_536
-    /// ``hosts``, at most.
     package static let hostsPerSubnet = 1024
-    /// Servers of a kind, ``search`` domains and ``routes``, at most.
+    /// Maximum number of servers of a kind, ``search`` domains and ``routes``.
     package static let entries = 16
     /// Bounds of ``lease``: a minute to a year.
     package static let leases: ClosedRange<UInt32> = 60...31_536_000
 
-    /// A network where nobody gets an address but by name of its port.
     package init(_ subnet: Prefix) { self.subnet = subnet }
 }
 
-/// Addresses one behind the other.
+/// An inclusive range of addresses.
 package struct DHCPRange: Sendable, Hashable, CustomStringConvertible {
-    /// The first.
     package var first: IPAddress
     /// The last, not before the first.
     package var last: IPAddress
@@ -67,7 +63,7 @@ package struct DHCPRange: Sendable, Hashable, CustomStringConvertible {
     /// As in `10.0.1.100-10.0.1.199`.
     package var description: String { first == last ? "\(first)" : "\(first)-\(last)" }
 
-    /// How many there are; 0 where it ends before it begins, or in another /64.
+    /// 0 if the range is reversed or ends in another /64.
     package var count: Int {
         if first.family == .ipv4 { return last.high < first.high ? 0 : Int((last.high - first.high) >> 32) + 1 }
         guard first.high == last.high, first.low <= last.low else { return 0 }
@@ -85,7 +81,7 @@ package struct DHCPRange: Sendable, Hashable, CustomStringConvertible {
 package struct DHCPHost: Sendable, Hashable, CustomStringConvertible {
     package var mac: MACAddress
     package var address: IPAddress
-    /// Its name, if it is told one.
+    /// The host name to assign.
     package var name: String?
 
     package init(_ mac: MACAddress, _ address: IPAddress, name: String? = nil) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What can be wrong with addresses that a bridge gives.
+/// Validation of DHCP subnets.
 extension Topology {
     func checkDHCP(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.dhcp.count > DHCPSubnet.perBridge {
@@ -28,7 +28,7 @@ extension Topology {
             guard (8...30).contains(subnet.subnet.length) else {
                 return problem("is no IPv4 network of machines", "use a network from /8 to /30")
             }
-            if subnet.isStateless { problem("stateless is said of IPv4", "say it of IPv6 networks only") }
+            if subnet.isStateless { problem("stateless isn't supported for IPv4", "set it on IPv6 networks only") }
         } else {
             guard (16...126).contains(subnet.subnet.length), !subnet.subnet.address.isMulticast,
                 subnet.subnet.address.v6?.isLinkLocal != true
@@ -38,7 +38,9 @@ extension Topology {
                 ("routes", !subnet.routes.isEmpty), ("bootServer", subnet.bootServer != nil),
             ]
             for (field, isSaid) in told where isSaid {
-                problem("\(field) is not told by DHCPv6", "leave it out: router advertisements (ra) tell what they can")
+                problem(
+                    "\(field) isn't supported by DHCPv6",
+                    "leave it out: router advertisements (ra) carry some of these settings")
             }
             if subnet.isStateless, !(subnet.ranges.isEmpty && subnet.hosts.isEmpty) {
                 problem("is stateless, and has addresses to give", "leave out one of them")
@@ -108,10 +110,10 @@ extension Topology {
             + subnet.routes.map(\.destination.address)
             + (subnet.bootServer.map { [$0] } ?? [])
         if family == .ipv4, let other = others.first(where: { $0.family != .ipv4 }) {
-            problem("\(other) is no IPv4 address", "DHCP tells IPv4 addresses only: name it for an IPv6 network")
+            problem("\(other) is no IPv4 address", "DHCP carries IPv4 addresses only: name it for an IPv6 network")
         }
         if family == .ipv6, let other = others.first(where: { $0.family != .ipv6 }) {
-            problem("\(other) is no IPv6 address", "DHCPv6 tells IPv6 addresses only: name it for an IPv4 network")
+            problem("\(other) is no IPv6 address", "DHCPv6 carries IPv6 addresses only: name it for an IPv4 network")
         }
         if let file = subnet.bootFile, file.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) {
             problem("bootFile has control characters", "name a file")
@@ -123,7 +125,7 @@ extension Topology {
         }
         for (code, value) in subnet.options.sorted(by: { $0.key < $1.key }) {
             if (family == .ipv4 ? DHCPMessage.managed : DHCPv6Message.managed).contains(code) {
-                problem("option \(code) follows from other fields", "say those instead")
+                problem("option \(code) follows from other fields", "set those instead")
             }
             if code == 0 || code == 255 || value.isEmpty || value.count > 255 {
                 problem("option \(code) has \(value.count) bytes", "use numbers 1 to 254, and 1 to 255 bytes")

@@ -2,59 +2,57 @@
 import Fields
 import Wire
 
-/// Copies of what passes ports and devices of a tenant, for somebody who looks at it: an analyzer at a port, or one outside of
-/// the cluster.
+/// Copies the traffic of a tenant's ports and devices to an analyzer, at a port or outside the cluster.
 package struct Mirror: Sendable, Equatable {
-    /// Which way what passes a port goes, as the device sees it.
+    /// The direction of traffic, as seen from the device.
     package enum Direction: String, Sendable, CaseIterable {
-        /// What comes into the device by the port, before anything filters it.
+        /// Entering the device, before all filters.
         case `in`
-        /// What leaves the device by the port, behind all filters.
+        /// Leaving the device, after all filters.
         case out
         case both
     }
 
-    /// Where copies go.
+    /// The destination of the copies.
     package enum Target: Sendable, Hashable {
-        /// A port of a bridge, whatever filters it.
+        /// A bridge port. Copies bypass its filters.
         case port(PortPath)
         /// A host outside, by GRE with a key (RFC 2784, 2890).
         case gre(IPv4Address, key: UInt32)
         /// A host outside, by ERSPAN type II with a session of 10 bits.
         case erspan(IPv4Address, session: UInt16)
-        /// A host outside that is told of flows, not sent frames: by IPFIX (RFC 7011) over UDP.
+        /// An external collector of flow records: IPFIX (RFC 7011) over UDP.
         case ipfix(IPAddress, port: UInt16)
 
-        /// Whether flows are told of, not frames sent.
+        /// Whether the target receives flow records instead of frames.
         package var isRecord: Bool { if case .ipfix = self { true } else { false } }
-        /// The port; `nil` of a host outside.
+        /// `nil` for an external target.
         package var port: PortPath? { if case .port(let path) = self { path } else { nil } }
     }
 
-    /// Its name; mirrors have a set of names of their own in a tenant.
+    /// Unique among the tenant's mirrors.
     package var path: DevicePath
     package var isEnabled = true
-    /// Ports as `device/port`, and devices, of which all that comes into them is meant. One that is gone is nothing.
+    /// Ports as `device/port`, and devices, which stand for all their inbound traffic. Deleted sources are ignored.
     package var sources: Set<String> = []
-    /// Which way, of ports.
+    /// Applies to port sources.
     package var direction = Direction.both
-    /// Which packets: those that one of these holds for; of none, all.
+    /// A packet must match one condition; empty matches all.
     package var conditions: [Condition] = []
     package var target: Target
     /// Bytes of each frame that are copied; `nil`: all.
     package var length: UInt16?
-    /// What all copies of one host are together, at most; `nil`: as much as there is.
+    /// Limit for all copies from one host; `nil`: unlimited.
     package var limit: RateLimit?
-    /// Of so many packets one is copied, by chance; `nil`: ``usualSample`` where flows are told of, else all.
+    /// Copies one random packet in this many. Default: ``usualSample`` for IPFIX, otherwise every packet.
     package var sample: UInt32?
-    /// Seconds without a packet after which a flow is told of, and seconds after which one is that goes on.
     package var times = RecordTimes()
 
-    /// When flows are told of, seconds.
+    /// Export timeouts of flow records, in seconds.
     package struct RecordTimes: Sendable, Hashable {
         /// After the last packet.
         package var idle: UInt16 = 15
-        /// After the first that was not told yet.
+        /// After the first unreported packet.
         package var active: UInt16 = 60
 
         package init() {}
@@ -62,23 +60,19 @@ package struct Mirror: Sendable, Equatable {
         package static let range: ClosedRange<UInt16> = 1...3600
     }
 
-    /// Of so many packets one is looked at, unless said, where flows are told of.
+    /// Default IPFIX sampling: one packet in this many.
     package static let usualSample: UInt32 = 100
     /// Bounds of ``sample``.
     package static let samples: ClosedRange<UInt32> = 1...1_000_000
-    /// ``sample``, or what it is unless said.
+    /// ``sample`` or its default.
     package var effectiveSample: UInt32 { sample ?? (target.isRecord ? Mirror.usualSample : 1) }
 
-    /// ``sources``, at most.
     package static let mostSources = 256
-    /// ``conditions``, at most.
     package static let mostConditions = 64
     /// Bounds of ``length``: headers of any packet, and the largest frame there is.
     package static let lengths: ClosedRange<UInt16> = 64...9216
-    /// Mirrors of one tenant, at most.
     package static let perTenant = 64
 
-    /// A mirror that copies nothing yet.
     package init(path: DevicePath, target: Target) {
         self.path = path
         self.target = target
@@ -161,7 +155,7 @@ extension Mirror.Target: CustomStringConvertible {
         }
     }
 
-    /// Reads what ``description`` writes; a port without its tenant is one of `tenant`.
+    /// Parses ``description``; a port without its tenant is one of `tenant`.
     init?(_ text: String, tenant: String) {
         let words = text.split(separator: " ")
         if words.count == 1 {
@@ -187,18 +181,17 @@ extension Mirror.Target: CustomStringConvertible {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     func check(_ mirror: Mirror, _ found: inout [Problem]) {
         let name = "mirror \(mirror.path)"
         func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
-        if mirror.sources.isEmpty { problem("copies nothing", "say from: [bridge/port]") }
+        if mirror.sources.isEmpty { problem("copies nothing", "set from: [bridge/port]") }
         if mirror.sources.count > Mirror.mostSources {
             problem(
                 "has \(mirror.sources.count) sources, \(Mirror.mostSources) at most", "name devices, or make several")
         }
         if mirrors.values(of: mirror.path.tenant).count(where: { _ in true }) > Mirror.perTenant {
-            problem("is one of more than \(Mirror.perTenant)", "take away those that nobody looks at")
+            problem("is one of more than \(Mirror.perTenant)", "delete unused mirrors")
         }
         checkMatch(mirror.conditions, of: name, mirror.path.tenant, most: Mirror.mostConditions, &found)
         if let length = mirror.length, !Mirror.lengths.contains(length) {
@@ -218,7 +211,9 @@ extension Topology {
         if mirror.target.isRecord {
             if mirror.length != nil { problem("has a length, but sends no frames", "leave out length") }
         } else if mirror.times != Mirror.RecordTimes() {
-            problem("has idle or active, but tells of no flows", "leave them out, or say to: ipfix ADDRESS port NUMBER")
+            problem(
+                "has idle or active, but exports no flow records",
+                "leave them out, or set to: ipfix ADDRESS port NUMBER")
         }
         switch mirror.target {
         case .ipfix(let address, let port):
@@ -226,11 +221,12 @@ extension Topology {
             let isHost = !address.isMulticast && !isAll
             if !isHost || port == 0 {
                 problem(
-                    "tells \(address) port \(port), which is nobody", "name the collector and its port, such as 4739")
+                    "\(address) port \(port) isn't a valid collector address",
+                    "name the collector and its port, such as 4739")
             }
         case .port(let path):
             guard let port = ports[path] else {
-                problem("goes to port \(path), which does not exist", "draw it, or name another")
+                problem("goes to port \(path), which does not exist", "create it, or name another")
                 break
             }
             if port.kind == .router || port.isMonitor {
@@ -248,9 +244,9 @@ extension Topology {
             }
         case .gre(let address, _), .erspan(let address, _):
             if address.isMulticast || address.bits >> 24 == 127 || address.bits >> 24 == 0 || address.bits == .max {
-                problem("goes to \(address), which is no host", "name the host that looks at it")
+                problem("goes to \(address), which isn't a host address", "use the analyzer's address")
             }
-            // Its kernel could not tell what comes back from a tunnel of ours.
+            // The host's kernel couldn't distinguish the copies from the cluster's tunnel traffic.
             let near = hosts.values.filter { host in
                 host.tunnelAddresses.contains { zones[$0.key]?.encapsulation == .gre && $0.value == IPAddress(address) }
             }.map(\.name).sorted().first
@@ -260,7 +256,7 @@ extension Topology {
         }
     }
 
-    /// Conditions of something that looks at packets one by one.
+    /// Validates conditions that are evaluated per packet.
     func checkMatch(
         _ conditions: [Condition], of name: String, _ tenant: String, most: Int, _ found: inout [Problem]
     ) {
@@ -290,7 +286,7 @@ extension Topology {
         }
     }
 
-    /// Of a mirror that is new or changed, names that stand for nothing are mistakes.
+    /// Reports missing sources. Applies only to new or changed mirrors.
     func checkSources(of mirror: Mirror, _ found: inout [Problem]) {
         for source in missingSources(of: mirror) {
             found.append(

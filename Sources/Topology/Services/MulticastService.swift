@@ -2,15 +2,14 @@
 import Fields
 import Wire
 
-/// What is sent to groups of a bridge goes to the ports whose machines joined them, as they say by IGMP and MLD (RFC 4541),
-/// and to multicast routers; what is of the link alone goes to all, as without.
+/// IGMP and MLD snooping (RFC 4541). Multicast goes to group members and multicast routers. Link-local groups are still
+/// flooded.
 package struct MulticastService: Sendable, Hashable {
-    /// Whether machines are asked what they joined, while no router does so.
+    /// Whether the bridge acts as querier while no router does.
     package var asks = true
-    /// Whether what nobody joined goes to all; otherwise to multicast routers only.
+    /// Whether groups without members are flooded; otherwise only multicast routers receive them.
     package var floodsUnknown = false
 
-    /// As most want it.
     package init() {}
 }
 

@@ -2,27 +2,25 @@
 import Fields
 import Wire
 
-/// Names that a bridge's machines may ask for, at the address of its router in each of their networks, or at one
-/// that is said: `PORT.BRIDGE.DOMAIN` of all bridges of the tenant, and `PORT.DOMAIN`.
+/// A bridge's DNS service. It resolves `PORT.BRIDGE.DOMAIN` for all bridges of the tenant, and `PORT.DOMAIN`. It
+/// listens at the router's address in each network, or at a configured one.
 package struct NameService: Sendable, Hashable {
-    /// What the tenant's names end with.
     package var domain: String
-    /// Servers that are asked for all other names, from the host where the machine is.
+    /// Upstream servers for all other names, queried from the machine's host.
     package var resolvers: [IPAddress] = []
-    /// Addresses to answer at, one in a network; where none is said, its router's.
+    /// Listening addresses, one per network. Default: the router's address.
     package var servers: [IPAddress] = []
-    /// How long answers may be kept, seconds.
+    /// TTL in seconds.
     package var lifetime: UInt32 = 30
 
-    /// ``resolvers`` and ``servers``, at most.
+    /// Maximum number of ``resolvers`` and ``servers``.
     package static let entries = 4
     /// Bounds of ``lifetime``.
     package static let lifetimes: ClosedRange<UInt32> = 0...86_400
 
-    /// The tenant's own names.
     package init(domain: String) { self.domain = domain }
 
-    /// The domain of a tenant, unless said.
+    /// A tenant's default domain.
     package static func domain(of tenant: String) -> String { "\(tenant.lowercased()).internal" }
 }
 
@@ -42,14 +40,13 @@ extension NameService: Record {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     func check(_ service: NameService, of bridge: Bridge, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String) {
             found.append(Problem("\(bridge.path) dns", reason, remedy: remedy))
         }
         if DHCPSubnet.domain(service.domain) == nil || service.domain.utf8.count > 128 {
-            problem("domain \"\(service.domain)\" is none", "write one such as acme.internal, of up to 128 letters")
+            problem("domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 letters")
         }
         if service.resolvers.count > NameService.entries {
             problem("forwards to \(service.resolvers.count) servers, \(NameService.entries) at most", "name fewer")
@@ -70,7 +67,7 @@ extension Topology {
             guard isHost(server), let network = networks.first(where: { $0.contains(server) }),
                 server != network.address
             else {
-                problem("server \(server) is no address of the bridge's networks", "use one in them that nobody has")
+                problem("server \(server) is no address of the bridge's networks", "use a free address in one of them")
                 continue
             }
             if let other = service.servers[..<place].first(where: { network.contains($0) }) {

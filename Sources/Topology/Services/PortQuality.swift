@@ -2,48 +2,45 @@
 import Fields
 import Wire
 
-/// How much a port's machine may send and get, and how what it sends is marked.
+/// Rate limits, guarantee and DSCP marking of a port.
 package struct PortQuality: Sendable, Hashable {
-    /// What the machine sends, at most.
+    /// Limits traffic from the machine.
     package var egress: RateLimit?
-    /// What the machine gets, at most.
+    /// Limits traffic to the machine.
     package var ingress: RateLimit?
-    /// What the machine may send to other hosts however much others send from its host, bits a second in thousands, headers of
-    /// tunnels among them. Where the host's rate is known; see ``Host/rate``.
+    /// Guaranteed rate to other hosts in kbit/s, including tunnel headers. Requires ``Host/rate``.
     package var guarantee: UInt32?
-    /// The DSCP of what it sends (RFC 2474), 0 to 63, in the tunnels between hosts too; `nil`: as the machine says, and 0 in
+    /// DSCP of sent packets and their tunnel headers (RFC 2474), 0 to 63. `nil` keeps the machine's value and uses 0 in
     /// tunnels.
     package var dscp: UInt8?
 
     package init() {}
 
-    /// Whether nothing is said.
     package var isEmpty: Bool { self == PortQuality() }
 }
 
 /// A rate that is not exceeded for longer than a burst lasts.
 package struct RateLimit: Sendable, Hashable {
-    /// Bits a second from the Ethernet header on, in thousands.
+    /// In kbit/s, including the Ethernet header.
     package var kilobits: UInt32
-    /// Bytes at once after a pause; `nil`: what the rate lets through in a tenth of a second, and ``usualBurst`` at least.
+    /// In bytes. Default: 100 ms at the rate, and at least ``usualBurst``.
     package var burst: UInt32?
 
-    /// What rates may be: 64 kbit/s to 400 Gbit/s.
+    /// 64 kbit/s to 400 Gbit/s.
     package static let rates: ClosedRange<UInt32> = 64...400_000_000
-    /// What bursts may be, bytes. A sender's largest packet, which is cut to size later, must fit.
+    /// Valid bursts in bytes. The largest packet before segmentation must fit.
     package static let bursts: ClosedRange<UInt32> = 131_072...1_073_741_824
 
-    /// Less than this, and TCP gets half of a low rate: its senders let go of 64 KiB at once, and what a meter does not let
-    /// through they send again later and later.
+    /// With a smaller burst TCP reaches half of a low rate: senders emit 64 KiB at once, and back off when the meter
+    /// drops packets.
     package static let usualBurst: UInt32 = 1 << 20
 
-    /// A rate with the usual burst.
     package init(kilobits: UInt32, burst: UInt32? = nil) {
         self.kilobits = kilobits
         self.burst = burst
     }
 
-    /// Bytes at once after a pause.
+    /// ``burst`` or its default, in bytes.
     package var effectiveBurst: UInt32 {
         let usual = UInt64(kilobits) * 1000 / 8 / 10
         return burst ?? UInt32(min(max(usual, UInt64(RateLimit.usualBurst)), UInt64(RateLimit.bursts.upperBound)))
@@ -124,7 +121,6 @@ extension RateLimit {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     /// The settings in force at a port: its own, and those of its bridge that it leaves out. Links inherit nothing.
     package func quality(of port: Port) -> PortQuality {
@@ -139,8 +135,8 @@ extension Topology {
         func problem(_ reason: String, _ remedy: String) {
             found.append(Problem("\(port.path) qos", reason, remedy: remedy))
         }
-        if port.kind == .router { problem("is said of a router's port", "say it of the ports of machines") }
-        if case .peer = port.attachment { problem("is said of a link", "say it of the ports of machines") }
+        if port.kind == .router { problem("isn't supported on a router's port", "set it on a machine's port") }
+        if case .peer = port.attachment { problem("isn't supported on a link", "set it on a machine's port") }
         for (name, limit) in [("egress", quality.egress), ("ingress", quality.ingress)] {
             guard let limit else { continue }
             if !RateLimit.rates.contains(limit.kilobits) {
@@ -162,16 +158,16 @@ extension Topology {
     }
 }
 
-/// What hosts promise to machines.
+/// Bandwidth guarantees.
 extension Topology {
-    /// What a host promises to machines of its own, bits a second in thousands.
+    /// The sum of a host's guarantees in kbit/s.
     package func promised(by host: String) -> UInt64 {
         var sum: UInt64 = 0
         for path in ports.bound(to: host).values.joined() { sum += UInt64(ports[path].map(quality)?.guarantee ?? 0) }
         return sum
     }
 
-    /// Checks that hosts can keep what they promise to machines.
+    /// Checks that the guarantees fit each host's rate.
     func checkPromises(of places: Set<String>, _ found: inout [Problem]) {
         for host in places {
             guard let rate = hosts[host]?.rate else { continue }
@@ -194,7 +190,7 @@ extension Topology {
 }
 
 extension Host {
-    /// How much of its rate a host may promise, of a hundred: the rest is for all others, and the cluster's own words.
+    /// Percent of a host's rate available for guarantees. The rest is for other machines and cluster traffic.
     static let promisable: UInt64 = 90
 
 }

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import HashTreeCollections
 
-/// Ports that go through services, and what goes through each service: few, as a rule.
+/// An index of the ports that use or provide services; usually small.
 package struct ServedPorts: Sendable {
     private var roles = TreeDictionary<PortPath, Role>()
 
-    /// What a port has to do with services: it goes through some, or is one's port, or both.
+    /// A port's role: service user, service port, or both.
     private struct Role: Sendable {
         var hops: [ServiceHop] = []
-        /// Who goes through it, by the tag there, and how many of each.
+        /// User counts by service tag.
         var uses: [UInt16: [Use: Int]] = [:]
 
         var isEmpty: Bool { hops.isEmpty && uses.isEmpty }
@@ -21,7 +21,7 @@ package struct ServedPorts: Sendable {
         }
     }
 
-    /// Whose traffic goes there, and by which port it comes back.
+    /// The network of a service's users, and the return port.
     struct Use: Hashable, Sendable {
         /// The network: the bridge, and the VLAN there.
         var bridge: DevicePath
@@ -34,25 +34,25 @@ package struct ServedPorts: Sendable {
     /// Whether no port goes through a service.
     package var isEmpty: Bool { roles.isEmpty }
 
-    /// Ports that go through services, in no order.
+    /// Ports that go through services, unordered.
     package var keys: some Sequence<PortPath> { roles.lazy.filter { !$0.value.hops.isEmpty }.map(\.key) }
 
-    /// What each of them goes through.
+    /// The services of each port in ``keys``.
     package var values: some Sequence<[ServiceHop]> { roles.values.lazy.map(\.hops).filter { !$0.isEmpty } }
 
-    /// What a port goes through, if anything.
+    /// A port's services, if any.
     package subscript(_ port: PortPath) -> [ServiceHop]? {
         guard let hops = roles[port]?.hops, !hops.isEmpty else { return nil }
         return hops
     }
 
-    /// Whether others' traffic goes through what is behind a port.
+    /// Whether other ports redirect traffic to this port.
     package func isService(_ port: PortPath) -> Bool { roles[port]?.uses.isEmpty == false }
 
-    /// Who goes through a service's port with a tag, and how many of each.
+    /// User counts for a service port and tag.
     func sharing(_ port: PortPath, _ vlan: UInt16) -> [Use: Int] { roles[port]?.uses[vlan] ?? [:] }
 
-    /// A port has other services, or another VLAN, than before.
+    /// Updates the index after a port's services or VLAN changed.
     mutating func replace(_ path: PortPath, _ old: Port?, _ new: Port?) {
         for (port, step) in [(old, -1), (new, 1)] {
             guard let port else { continue }

@@ -2,24 +2,22 @@
 import Fields
 import Wire
 
-/// A machine that traffic of a port goes through on its way: a firewall or a detector of intrusions that is put in line. What
-/// the port's machine sends goes out of the service's port ahead of the port's filters, what it gets goes there behind them; what
-/// comes back goes on from where it was.
+/// An inline service for a port, such as a firewall or intrusion detector. Sent traffic is redirected before the port's
+/// filters, received traffic after them. Returning packets resume where they left.
 ///
-/// The services of a port are a chain: what the machine sends goes through them in their order, what it gets in the reverse.
+/// Sent traffic passes a port's services in order, received traffic in reverse order.
 package struct ServiceHop: Sendable, Hashable {
-    /// The service's port on the machine's side: what the machine sends goes out of it, and what the machine gets comes back by
-    /// it.
+    /// The service's machine-side port. Sent traffic leaves through it, and received traffic returns on it.
     package var near: PortPath
-    /// Its port on the network's side, the other way round; the same port where it has one only.
+    /// The service's network-side port; equals ``near`` for a service with one port.
     package var far: PortPath
     /// The VLAN that frames carry on their way to the service and back, 1 to 4094; 0: none.
     package var vlan: UInt16 = 0
-    /// Which way: what the machine sends (`in`), what it gets (`out`), or both.
+    /// `in`: traffic from the machine. `out`: traffic to the machine.
     package var direction = Mirror.Direction.both
-    /// Which packets: those that one of these holds for; of none, all.
+    /// A packet must match one condition; empty matches all.
     package var conditions: [Condition] = []
-    /// Whether packets go past the service while it is down; otherwise they are dropped.
+    /// Whether packets bypass a failed service; otherwise they are dropped.
     package var isOpen = false
 
     /// A service with one port.
@@ -28,21 +26,19 @@ package struct ServiceHop: Sendable, Hashable {
         far = port
     }
 
-    /// Of one port, at most.
     package static let mostPerPort = 4
-    /// ``conditions``, at most.
     package static let mostConditions = 64
-    /// Ports that share one service port and VLAN, at most.
+    /// Maximum number of ports that share one service port and VLAN.
     package static let mostSharing = 4096
 
-    /// Whether both go to the same ports with the same tag: then what passed one of them passed both.
+    /// Whether both hops have the same ports and tag, so that passing one counts for both.
     package func isSameService(as other: ServiceHop) -> Bool {
         vlan == other.vlan && (near == other.near && far == other.far || near == other.far && far == other.near)
     }
 
-    /// Whether it is asked about what the machine sends.
+    /// Whether the hop applies to traffic from the machine.
     package var takesSent: Bool { direction != .out }
-    /// Whether it is asked about what the machine gets.
+    /// Whether the hop applies to traffic to the machine.
     package var takesGot: Bool { direction != .in }
     package var ports: [PortPath] { near == far ? [near] : [near, far] }
 }
@@ -81,7 +77,6 @@ extension ServiceHop: Record {
     }
 }
 
-/// What can be wrong with it.
 extension Topology {
     func checkServices(of port: Port, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String, _ place: Int? = nil) {
@@ -89,14 +84,15 @@ extension Topology {
             found.append(Problem(name, reason, remedy: remedy))
         }
         if port.kind == .router || port.isMonitor {
-            problem("are said of a router's port", "say them of ports of machines")
+            problem("aren't supported on a router's port", "set them on a machine's port")
         }
-        if case .peer = port.attachment { problem("are said of a link", "say them of the ports of machines") }
+        if case .peer = port.attachment { problem("aren't supported on a link", "set them on a machine's port") }
         if case .trunk = port.vlan {
-            problem("are said of a trunk", "give each VLAN a port of its own, or have the trunk's machine do it")
+            problem(
+                "aren't supported on a trunk", "give each VLAN a port of its own, or have the trunk's machine do it")
         }
         if port.services.count > ServiceHop.mostPerPort {
-            problem("are \(port.services.count), \(ServiceHop.mostPerPort) at most", "join what they do in fewer")
+            problem("are \(port.services.count), \(ServiceHop.mostPerPort) at most", "combine some of the services")
         }
         for (place, hop) in port.services.enumerated() {
             if port.services[..<place].contains(where: { $0.isSameService(as: hop) }) {
@@ -110,7 +106,7 @@ extension Topology {
                 most: ServiceHop.mostConditions, &found)
             for path in hop.ports {
                 guard let service = ports[path] else {
-                    problem("goes through \(path), which does not exist", "draw it, or name another", place)
+                    problem("goes through \(path), which does not exist", "create it, or name another", place)
                     continue
                 }
                 if mirrors.values.contains(where: { $0.target.port == path }) {
@@ -136,11 +132,11 @@ extension Topology {
                     let other = bridges.filter { $0 != port.path.device }.min()?.description ?? "another"
                     problem(
                         "goes through \(path)\(tag), as ports of bridge \(other) do",
-                        "give each bridge a vlan of its own: what comes back is told apart by it", place)
+                        "give each bridge a vlan of its own: the tag identifies returning traffic", place)
                 } else if Set(uses.keys.map(\.vlan)).count > 1 {
                     problem(
                         "goes through \(path)\(tag), as ports of another VLAN do",
-                        "give each VLAN a vlan of its own there: what comes back is told apart by it", place)
+                        "give each VLAN a vlan of its own there: the tag identifies returning traffic", place)
                 } else if uses.count > 1 {
                     problem(
                         "goes through \(path)\(tag), where others come back by another port",
