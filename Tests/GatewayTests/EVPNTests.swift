@@ -89,7 +89,7 @@ import Wire
                 "vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]", "vni: 5001, as: 65000, peers: [192.0.2.4]",
                 "in another system than"
             ),
-            ("vni: 5001, as: 65000,", "vni: 5001,", "is said, and no system"),
+            ("vni: 5001, as: 65000,", "vni: 5001,", "has peers, but no as"),
             ("vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]", "vni: 5001, as: 65000", "has a system and no peers"),
             (
                 "vni: 5001, as: 65000, peers", "vni: 5001, as: 65000, vteps: [192.0.2.9], peers",

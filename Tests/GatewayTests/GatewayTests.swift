@@ -96,10 +96,10 @@ import Wire
             ("address: 100.64.1.3,", "address: 100.64.9.3,", "is in no network of the port"),
             ("address: 100.64.1.3,", "address: 100.64.1.1,", "is there twice"),
             ("address: 100.64.1.3,", "address: 100.64.1.2,", "is the port's own address"),
-            ("10.0.0.0/8 le 24", "10.0.0.0/8 le 33", "write networks"),
+            ("10.0.0.0/8 le 24", "10.0.0.0/8 le 33", "use 10.0.0.0/8"),
             ("host: h1\n            interface: eth1\n            ", "", "no interface to reach them by"),
             ("        bgp: {", "        # {", "no autonomous system"),
-            ("no-export", "65536:1", "write communities"),
+            ("no-export", "65536:1", "use 65001:77"),
         ] {
             let text = Uplinks.everything.replacing(from, with: to)
             #expect(text != Uplinks.everything, "\(from)")

@@ -483,7 +483,8 @@ import Wire
             ("{ range: 10.0.1.9-10.0.1.8 }", "range 10.0.1.9-10.0.1.8 ends before it begins"),
             ("{ range: [10.0.1.5-10.0.1.9, 10.0.1.9] }", "range 10.0.1.9 overlaps another"),
             ("{ hosts: [\"02:00:00:00:00:07 10.0.1.7\", \"02:00:00:00:00:08 10.0.1.7\"] }", "is two hosts'"),
-            ("{ options: [\"3 0x0a000101\"] }", "option 3 follows from other fields"), ("{ lease: 5 }", "lease is 5 s"),
+            ("{ options: [\"3 0x0a000101\"] }", "option 3 follows from other fields"),
+            ("{ lease: 5 }", "lease is \"5\""),
             ("{ dns: \"fd00::53\" }", "fd00::53 is no IPv4 address"),
             ("[{ subnet: 10.0.0.0/16 }, { subnet: 10.0.1.0/24 }]", "overlaps 10.0.0.0/16"),
         ] {
@@ -501,8 +502,8 @@ import Wire
 
     @Test func `a section without a value is refused where it would open a machine to everybody`() {
         for (text, word) in [
-            ("securityGroups:\n  ssh:\n    in:\n      - # protocol: tcp", "the rule is empty"),
-            ("securityGroups:\n  ssh:\n    out:", "out is empty"), ("chains:\n  web:", "the chain is empty"),
+            ("securityGroups:\n  ssh:\n    in:\n      - # protocol: tcp", "the item is empty"),
+            ("securityGroups:\n  ssh:\n    out:", "out is empty"), ("chains:\n  web:", "rules is empty"),
         ] {
             #expect(mistakes(text).contains(word), "\(text)")
         }
@@ -529,7 +530,7 @@ import Wire
         #expect(mistakes("tenants:\n  t:\n").contains("would delete 7 objects"))
         #expect(mistakes("tenants:\n  t:\n    bridges:\n").contains("bridges is empty, which would delete 2 objects"))
         #expect(mistakes("tenants: { t: { bridges: { b: { ports: } } } }").contains("would delete 1 port"))
-        #expect(mistakes("tenants: { t: { pools: { p: { members: } } } }").contains("would take away 1"))
+        #expect(mistakes("tenants: { t: { pools: { p: { members: } } } }").contains("would delete 1 member"))
         #expect(mistakes("tenants: { t: { routers: { r: { links: } } } }").contains("would delete 1 link"))
         // The router draws that link.
         #expect(

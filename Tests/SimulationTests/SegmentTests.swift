@@ -221,9 +221,9 @@ import Wire
     }
 
     @Test(arguments: [
-        ("host: h1, vxlan: { vteps: [192.0.2.50] }", "gre", "vni is not said"),
+        ("host: h1, vxlan: { vteps: [192.0.2.50] }", "gre", "vni is missing"),
         ("host: h1, vxlan: { vni: 16777216, vteps: [192.0.2.50] }", "gre", "1 to 16777215"),
-        ("host: h1, vxlan: { vni: 1, vteps: [here] }", "gre", "names here"),
+        ("host: h1, vxlan: { vni: 1, vteps: [here] }", "gre", "vteps is \"here\""),
         ("host: h1, vxlan: { vni: 1, vteps: [224.0.0.1] }", "gre", "which isn't a host address"),
         ("host: h1, vxlan: { vni: 1 }", "gre", "names no end points"),
         ("host: h1, interface: eth1, vxlan: { vni: 1, vteps: [192.0.2.50] }", "gre", "another binding"),

@@ -92,6 +92,37 @@ import Wire
         #expect(command.first == 1)
     }
 
+    @Test func `a declared field waits for its format, and its stored bytes never change`() throws {
+        var bridge = Bridge(path: DevicePath(tenant: "t", name: "b"))
+        bridge.quality.dscp = 8
+        let change = Transaction(time: 0, operations: [.put(.bridge(bridge))])
+        var state = try state([4, 3])
+        _ = try apply([.setFormat(3)], to: &state)
+        #expect(change.format == 4 && Replica.refusal(of: change, state) != nil)
+        #expect(Replica.refusal(of: Transaction(time: 0, operations: [.setFormat(4)]), state) != nil)
+        _ = try apply([.putNode(node(2, format: 4)), .setFormat(4)], to: &state)
+        #expect(Replica.refusal(of: change, state) == nil)
+
+        let frozen = "\u{1}\u{f}\u{1}\u{1}t\u{1}b\u{1}\0\0\0\0\0"
+        let stored = frozen + "\u{7}\u{1}\u{3}qos\u{7}\u{1}\u{4}dscp\u{6}\u{1}\u{5}\u{1}8"
+        var out = ByteWriter()
+        TopologyObject(bridge).encode(&out)
+        #expect(out.bytes == Array(stored.utf8))
+        // Skipping a field of a later version would lose it.
+        var later = ByteReader(Array(stored.replacing("qos", with: "new").utf8))
+        #expect(throws: MalformedBytes.self) { try TopologyObject(from: &later) }
+    }
+
+    @Test func `digests don't depend on the wording of refusals`() {
+        func digest(_ failure: Outcome.Failure, _ reason: String) -> StateDigest {
+            StateDigest(
+                of: ClusterState.row(7, 300, .failed(failure, [Problem("p", reason, remedy: "")])),
+                named: .answer(7, 300))
+        }
+        #expect(
+            digest(.invalid, "old") == digest(.invalid, "newer") && digest(.invalid, "old") != digest(.conflict, "old"))
+    }
+
     @Test func `a version tells which commands it knows`() {
         #expect(Transaction.format(ofVersion: "0.2.0") == 2)
         #expect(Transaction.format(ofVersion: "0.3.0") == Transaction.format)
