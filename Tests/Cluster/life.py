@@ -216,6 +216,8 @@ def access(c):
     check("and has no host ask others for more", curl(c, *names, drawn % '"forward":["127.0.0.53"]', "/v1/bridges/acme/own") in ("403", "422"))
     check("nor ask whom it likes", curl(c, *names, drawn % '"forward":["192.0.2.1"]', "/v1/bridges/acme/own") == "403")
     check("and sees no hosts", curl(c, "-H", f"Authorization: Bearer {own}", "/v1/hosts?tenant=acme") == "403")
+    backwards = '{"rules":[{"action":"drop","match":{"protocol":["tcp"],"destinationPort":["90-80"]}}]}'
+    check("a change that no node could decode is refused", curl(c, *names, backwards, "/v1/chains/acme/bad") == "409")
     check("it has routers", curl(c, *names, "{}", "/v1/routers/acme/gw") in ("200", "201"))
     check("that say nothing to the world", curl(c, *names, '{"bgp":{"as":["65001"]}}', "/v1/routers/acme/gw") == "403")
     port = '{"addresses":["100.64.1.2/30"],"peers":[{"address":["100.64.1.1"],"as":["65100"],"password":["s3cret"]}]%s}'

@@ -117,6 +117,11 @@ extension Replica {
                 "the change has \(bytes.count) bytes, \(StoreLimits.commandBytes) at most",
                 "split it into smaller changes")
         }
+        // No node can skip an entry, so one that can't be decoded would stop them all for good.
+        do { _ = try Transaction(decoding: bytes) } catch {
+            forget(session.serial)
+            throw StoreRefusal.refused("the change has \(error)", "correct it")
+        }
         let answer = AnswerSlot()
         answers.withLock { $0[session.serial] = answer }
         loop.execute { [self] in
