@@ -23,29 +23,32 @@ extension Call {
             TopologyObject(key, from: value, $0, in: topology, besides: ["name", "created", "revision"])
         }
         object.keepRecords(of: topology[key], isMoving: try flag("moves"))
-        try mayPut(object, topology)
+        try mayChange(key, to: object, topology)
         return object
     }
 
-    /// Checks that a tenant changes nothing that is reserved for operators.
-    func mayPut(_ object: TopologyObject, _ topology: Topology) throws(APIError) {
-        guard case .tenant? = caller.role, let change = object.reservedChange(from: topology[object.key]) else {
-            return
-        }
+    /// Checks that the caller may replace an object, or with `nil` delete it.
+    func mayChange(_ key: ObjectKey, to object: TopologyObject?, _ topology: Topology) throws(APIError) {
+        try mayWrite(key.tenant)
+        guard caller.tenant != nil,
+            let change = object == nil ? topology[key]?.enforcedField : object?.reservedChange(from: topology[key])
+        else { return }
         throw .init(
             403, "forbidden", "Permission denied",
-            "\(caller.name) may not change \(change) of \(object.key): that is the operator's, leave it as it is")
+            "\(caller.name) may not change \(change) of \(key): leave it as it is, or ask an operator")
     }
 
     /// The operations that delete an object. Checks the caller's rights: the far ends of links may belong to others.
     func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction.Operation] {
-        for key in [key] + (cascade ? topology.cascade(of: key) : []) { try mayWrite(key.tenant) }
+        for key in [key] + (cascade ? topology.cascade(of: key) : []) { try mayChange(key, to: nil, topology) }
         let monitors = cascade && key.kind.layout == .devices ? [] : topology.monitors(on: key)
         return monitors.map { .delete($0, cascade: false) } + [.delete(key, cascade: cascade)]
     }
 }
 
 extension Caller {
+    /// The only tenant that the caller may see; `nil`: all.
+    var tenant: String? { if case .tenant(let name)? = role { name } else { nil } }
     var seesSecrets: Bool { role != .viewer }
 
     /// An object as this caller sees it.

@@ -142,7 +142,8 @@ struct ChangeEndpoints {
         let manifest: Manifest
         do throws(ManifestError) {
             manifest = try ManifestReader.read(
-                text, file: file, known: state.topology, includesLab: isLab, deletes: !keep && !isLab)
+                text, file: file, known: state.topology, includesLab: isLab, deletes: !keep && !isLab,
+                author: call.caller.tenant)
         } catch {
             throw APIError(
                 422, "invalid", "Invalid manifest", "\(error)",
@@ -157,10 +158,7 @@ struct ChangeEndpoints {
             from: state.topology, to: manifest.topology, tenants: tenants, others: manifest.others,
             running: isLab ? nil : manifest.running, isRecorded: state.format >= TopologyObject.recordFormat,
             removes: !keep)
-        for item in plan.items {
-            try call.mayWrite(item.key.tenant)
-            if let object = item.object { try call.mayPut(object, state.topology) }
-        }
+        for item in plan.items { try call.mayChange(item.key, to: item.object, state.topology) }
         let note =
             manifest.lab == nil || isLab
             ? nil : "the lab part is for selvage lab: its hosts and machines are ignored here"
@@ -171,14 +169,19 @@ struct ChangeEndpoints {
         Endpoint(
             method: .get, path: "/v1/export", id: "export", tag: "changes",
             summary: "The topology as a manifest that recreates it.", access: .known,
-            parameters: [.query("tenant", .string(), "Only this tenant's devices."), .stale],
+            parameters: [
+                .query("tenant", .string(), "Only this tenant's devices."),
+                .query("managed", .boolean, "Include ports with an owner, as ordinary ports."), .stale,
+            ],
             answers: [.init(status: 200, text: "A manifest.", type: "application/yaml", schema: .any)],
             problems: [503]
         ) { [node] call in
             let tenant = call.query["tenant"]
             try call.mayRead(tenant)
             let state = try await ObjectEndpoints.state(call, node)
-            let text = ManifestWriter.write(state.topology, tenant: tenant, hidesSecrets: !call.caller.seesSecrets)
+            let text = ManifestWriter.write(
+                state.topology, tenant: tenant, hidesSecrets: !call.caller.seesSecrets,
+                includesManaged: try call.flag("managed"))
             return Reply(
                 status: 200, type: "application/yaml",
                 headers: [("Selvage-Revision", "\(state.topology.revision)")],

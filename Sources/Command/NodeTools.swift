@@ -243,7 +243,7 @@ struct TopologyCommand: ReportingCommand {
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
-        let answer = try await client.call("GET", "/v1/export", query: [("stale", "true")])
+        let answer = try await client.call("GET", "/v1/export", query: [("stale", "true"), ("managed", "true")])
         let manifest = try ManifestReader.read(
             String(decoding: answer.body, as: UTF8.self), file: "export", isBounded: false)
         print("revision \(answer.headers["selvage-revision"] ?? "?")")

@@ -174,12 +174,14 @@ struct ExportCommand: AsyncParsableCommand {
         commandName: "export", abstract: "Print the topology as a manifest that recreates it.")
     @OptionGroup var client: ClientOptions
     @Option(help: "Only this tenant's devices.") var tenant: String?
+    @Flag(help: "Include ports with an owner, as ordinary ports.") var managed = false
     @Flag(help: "Read the node's local state.") var stale = false
 
     func run() async throws {
         try await reporting {
             var query = stale ? [("stale", "true")] : []
             if let tenant { query.append(("tenant", tenant)) }
+            if managed { query.append(("managed", "true")) }
             let sent = query
             let answer = try await client.ask { try await $0.call("GET", "/v1/export", query: sent) }
             print(String(decoding: answer.body, as: UTF8.self), terminator: "")

@@ -6,6 +6,8 @@ package struct Key: Sendable {
     package enum Access: Sendable {
         case tenants
         case operators
+        /// Tenants can't even delete an object that has it: it restricts other objects, which might stay.
+        case operatorsEnforce
         /// Only operators set it; tenants may remove it.
         case operatorsSet
     }
@@ -66,7 +68,7 @@ extension [Key] {
         for key in written(in: .api) {
             let (before, after) = (old.compactMap { $0[key.apiName] }, new.compactMap { $0[key.apiName] })
             if before == after { continue }
-            if key.access == .operators || key.access == .operatorsSet && !after.isEmpty { return key.name }
+            if key.access == .operatorsSet ? !after.isEmpty : key.access != .tenants { return key.name }
             if let inner = key.inner.reservedChange(from: before.flatMap(\.items), to: after.flatMap(\.items)) {
                 return "\(key.name) \(inner)"
             }

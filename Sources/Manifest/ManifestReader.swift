@@ -23,16 +23,19 @@ package struct ManifestReader {
     ///   - includesLab: whether hosts and machines of the lab section become part of the topology.
     ///   - isBounded: whether ``ManifestLimits`` hold; not for a node's own export.
     ///   - deletes: whether the manifest's tenants lose their other objects. An empty section that would delete some is refused.
+    ///   - author: the only tenant whose objects errors may name; `nil`: all.
     package static func read(
         _ text: String, file: String, known: Topology = Topology(), includesLab: Bool = true, isBounded: Bool = true,
-        deletes: Bool = false
+        deletes: Bool = false, author: String? = nil
     ) throws(ManifestError) -> Manifest {
         var reader = ManifestReader()
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
         reader.readRoot(try YAMLReader.parse(text, file: file, isBounded: isBounded), includesLab)
         try reader.yaml.check(file)
-        let problems = reader.topology.problems(besideOwnedPortsOf: known, tenants: reader.tenants, deletes: deletes)
+        let problems = reader.topology.problems(
+            besideOwnedPortsOf: known, tenants: reader.tenants.filter { author == nil || $0 == author },
+            deletes: deletes)
         for problem in reader.topology.unknownNames(besides: known) + problems {
             reader.yaml.mistake(problem)
         }

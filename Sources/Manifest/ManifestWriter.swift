@@ -6,6 +6,7 @@ import Topology
 package struct ManifestWriter {
     private let topology: Topology
     private let style: Style
+    private var includesManaged = false
     private var text = ""
     /// Links by device, and the ports that they stand for.
     private var links: [ObjectKey: [Value]] = [:]
@@ -14,8 +15,11 @@ package struct ManifestWriter {
     private init(_ topology: Topology, _ style: Style) { (self.topology, self.style) = (topology, style) }
 
     /// - Parameter tenant: only this tenant's objects, without those of operators.
-    package static func write(_ topology: Topology, tenant: String? = nil, hidesSecrets: Bool = false) -> String {
+    package static func write(
+        _ topology: Topology, tenant: String? = nil, hidesSecrets: Bool = false, includesManaged: Bool = false
+    ) -> String {
         var writer = ManifestWriter(topology, Style(.manifest, hidesSecrets: hidesSecrets))
+        writer.includesManaged = includesManaged
         if tenant == nil { writer.writeTop() }
         writer.writeTenants(only: tenant)
         return writer.text
@@ -81,7 +85,9 @@ package struct ManifestWriter {
     }
 
     private func value(_ key: ObjectKey) -> Value? {
-        guard let object = topology[key]?.content, object.manager == nil else { return nil }
+        guard let object = topology[key]?.content,
+            object.manager == nil || includesManaged && object.manager != Topology.cluster
+        else { return nil }
         return TopologyObject(object.exported(from: topology)).value(style)
     }
 

@@ -85,6 +85,10 @@ extension TopologyObject {
             pool.appliedStates = old.appliedStates
             content = pool
         }
+        if var port = self.as(Port.self), port.owner == "none" {
+            port.owner = nil
+            content = port
+        }
     }
 
     /// The object without its bookkeeping fields. Objects with equal results forward alike.

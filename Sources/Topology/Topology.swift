@@ -23,6 +23,9 @@ public struct Topology: Sendable, Equatable {
     package static let addressesPerPort = 64
     package static let routesPerRouter = 10_000
 
+    /// The ``ObjectType/manager`` of objects that the cluster itself makes. No owner can have this name.
+    package static let cluster = "the cluster"
+
     package init() {}
 
     /// Names of tenants that own something, in order.

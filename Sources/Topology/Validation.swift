@@ -29,13 +29,15 @@ extension Topology {
     /// - Parameter deletes: whether the tenants lose their other objects, which such ports may need.
     package func problems(besideOwnedPortsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
         var (whole, owners): (Topology, [String: String]) = (self, [:])
-        for port in cluster.ports.values {
+        for var port in cluster.ports.values {
             guard let owner = port.owner, tenants.contains(port.path.device.tenant) else { continue }
             if ports[port.path] != nil {
                 return [
                     Problem(port.path, "belongs to \(owner)", remedy: "choose another name, or delete that port first")
                 ]
             }
+            // Services of other tenants aren't in the manifest.
+            port.services.removeAll { !tenants.isSuperset(of: $0.ports.map(\.device.tenant)) }
             (whole.ports[port.path], owners["\(port.path)"]) = (port, owner)
         }
         return whole.problems().compactMap { problem in

@@ -125,7 +125,9 @@ import Wire
             var changed = topology
             changed[new.key] = new
             #expect(!TopologyDifference(from: topology, to: changed).isEmpty, note)
-            if path.contains(where: { $0.access == .operators }) { #expect(new.reservedChange(from: old) != nil, note) }
+            if path.contains(where: { [.operators, .operatorsEnforce].contains($0.access) }) {
+                #expect(new.reservedChange(from: old) != nil, note)
+            }
             if path.last?.access == .operatorsSet {
                 #expect(new.reservedChange(from: old) ?? old.reservedChange(from: new) != nil, note)
             }

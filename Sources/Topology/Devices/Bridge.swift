@@ -42,7 +42,7 @@ extension Bridge: TenantObject {
             .planned { $0.advertised.map { ("ra \($0.prefix)", $0.words(without: "prefix")) } },
         Field("dns", \.names, .optional(.record()).switched(off: nil), "Names of machines"),
         Field("multicast", \.multicast, .optional(.record()).switched(off: nil), "Multicast to members only"),
-        Field("qos", \.quality, .record(), "Defaults for `qos` of its ports").changed(by: .operators).since(4),
+        Field("qos", \.quality, .record(), "Defaults for `qos` of its ports").changed(by: .operatorsEnforce).since(4),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]

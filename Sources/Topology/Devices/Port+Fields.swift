@@ -71,15 +71,16 @@ extension Port: ObjectType {
             },
         Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").only(if: \.isOfRouter).changed(
             by: .operators),
-        Field("owner", \.owner, .optional(.name), "Program that manages it, in place of `apply`").only(in: .api).since(
-            4),
+        Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`")
+            .changed(by: .operators).only(in: .api).since(
+                4),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
             .always(),
     ]
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
-    package var manager: String? { isMonitor ? "selvage" : owner }
+    package var manager: String? { isMonitor ? Topology.cluster : owner }
     package var assignedKey: UInt32? {
         get { tunnelKey }
         set { tunnelKey = newValue ?? 0 }

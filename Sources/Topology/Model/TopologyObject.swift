@@ -46,6 +46,11 @@ package struct TopologyObject: Sendable, Equatable {
         return find(content)
     }
 
+    /// The name of a field that keeps tenants from deleting the object.
+    package var enforcedField: String? {
+        kind.type.keys.first { $0.access == .operatorsEnforce && value(.api)[$0.apiName] != nil }?.name
+    }
+
     package static func == (a: TopologyObject, b: TopologyObject) -> Bool {
         func equals<T: ObjectType>(_ object: T) -> Bool { object == b.as(T.self) }
         return equals(a.content)
