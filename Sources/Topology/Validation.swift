@@ -17,6 +17,12 @@ package struct Problem: Error, Sendable, Equatable {
     }
 }
 
+extension [Problem] {
+    mutating func add(_ object: some CustomStringConvertible, _ reason: String, remedy: String) {
+        append(Problem(object, reason, remedy: remedy))
+    }
+}
+
 extension Topology {
     /// Validates the whole topology. Problems are sorted by object.
     package func problems() -> [Problem] {
@@ -150,56 +156,50 @@ extension Topology {
 
     private func check(_ port: Port, _ found: inout [Problem]) {
         if port.mac.isGroup || port.mac == .zero {
-            found.append(
-                Problem(
-                    port.path, "MAC \(port.mac) is not that of one station",
-                    remedy: "use an address whose first byte is even, such as \(Port.derivedMAC(for: port.path))"))
+            found.add(
+                port.path, "MAC \(port.mac) is not that of one station",
+                remedy: "use an address whose first byte is even, such as \(Port.derivedMAC(for: port.path))")
         }
         let owner = port.kind == .bridge ? bridges[port.path.device] != nil : routers[port.path.device] != nil
         if !owner {
-            found.append(
-                Problem(port.path, "\(port.path.device) does not exist", remedy: "add the device, or remove the port"))
+            found.add(port.path, "\(port.path.device) does not exist", remedy: "add the device, or remove the port")
         }
         switch port.vlan {
         case .access(let id) where id > 4094:
-            found.append(Problem(port.path, "VLAN \(id) does not exist", remedy: "use 1 to 4094"))
+            found.add(port.path, "VLAN \(id) does not exist", remedy: "use 1 to 4094")
         case .trunk(let allowed, let native):
             for id in (allowed ?? []).union(native.map { [$0] } ?? []).sorted() where id > 4094 {
-                found.append(Problem(port.path, "VLAN \(id) does not exist", remedy: "use 1 to 4094"))
+                found.add(port.path, "VLAN \(id) does not exist", remedy: "use 1 to 4094")
             }
         default: break
         }
         if case .peer(let other) = port.attachment {
             if let peer = ports[other] {
                 if peer.attachment != .peer(port.path) {
-                    found.append(
-                        Problem(
-                            port.path, "is linked to \(other), which is linked elsewhere",
-                            remedy: "a port has one peer: link both to each other, or use another port"))
+                    found.add(
+                        port.path, "is linked to \(other), which is linked elsewhere",
+                        remedy: "a port has one peer: link both to each other, or use another port")
                 } else if port.kind == .router, peer.kind == .router, port.path < peer.path {
                     checkCable(port, peer, &found)
                 }
             } else {
-                found.append(
-                    Problem(
-                        port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port"))
+                found.add(
+                    port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port")
             }
         }
         if port.owner != nil, port.kind == .router || port.peer != nil {
-            found.append(
-                Problem(
-                    port.path, "has an owner, but no machine",
-                    remedy: "set owners only on bridges' ports that aren't linked"))
+            found.add(
+                port.path, "has an owner, but no machine",
+                remedy: "set owners only on bridges' ports that aren't linked")
         }
         if !port.services.isEmpty { checkServices(of: port, &found) }
         if port.uplink != nil { checkUplink(of: port, &found) }
         if port.segment != nil { checkSegment(of: port, &found) }
         if port.vxlan != nil { checkVXLAN(of: port, &found) }
         if port.addresses.count > Topology.addressesPerPort {
-            found.append(
-                Problem(
-                    port.path, "has \(port.addresses.count) addresses, \(Topology.addressesPerPort) at most",
-                    remedy: "spread them over several ports"))
+            found.add(
+                port.path, "has \(port.addresses.count) addresses, \(Topology.addressesPerPort) at most",
+                remedy: "spread them over several ports")
         }
         for address in port.addresses.prefix(Topology.addressesPerPort) { checkAddress(address, port, &found) }
     }
@@ -209,15 +209,13 @@ extension Topology {
         for address in port.addresses {
             let others = peer.addresses.filter { $0.address.family == address.address.family }
             if others.contains(where: { $0.address == address.address }) {
-                found.append(
-                    Problem(
-                        port.path, "has the address of its peer \(peer.path), \(address.address)",
-                        remedy: "give each end of the link one of its own"))
+                found.add(
+                    port.path, "has the address of its peer \(peer.path), \(address.address)",
+                    remedy: "give each end of the link one of its own")
             } else if !others.isEmpty, !others.contains(where: { address.network.contains($0.address) }) {
-                found.append(
-                    Problem(
-                        port.path, "\(address) and its peer's \(others[0]) are of different networks",
-                        remedy: "give both ends addresses of one network, such as 100.64.0.1/30 and 100.64.0.2/30"))
+                found.add(
+                    port.path, "\(address) and its peer's \(others[0]) are of different networks",
+                    remedy: "give both ends addresses of one network, such as 100.64.0.1/30 and 100.64.0.2/30")
             }
         }
     }
@@ -226,17 +224,14 @@ extension Topology {
         let ip = address.address
         let network = address.network
         if ip.isMulticast || (ip.high | ip.low) == 0 || ip.v4?.isBroadcast == true {
-            found.append(
-                Problem(port.path, "\(ip) is not the address of one station", remedy: "use a unicast address"))
+            found.add(port.path, "\(ip) is not the address of one station", remedy: "use a unicast address")
         } else if ip.family == .ipv4, address.length < 31 {
             let hostMask = ~UInt32(truncatingIfNeeded: prefixMask(address.length).high >> 32)
             let host = UInt32(truncatingIfNeeded: ip.high >> 32) & hostMask
             if host == 0 || host == hostMask {
                 let what = host == 0 ? "network" : "broadcast"
-                found.append(
-                    Problem(
-                        port.path, "\(ip) is the \(what) address of \(network)",
-                        remedy: "use an address between them"))
+                found.add(
+                    port.path, "\(ip) is the \(what) address of \(network)", remedy: "use an address between them")
             }
         }
     }
@@ -275,26 +270,23 @@ extension Topology {
     private func checkBinding(_ port: Port, _ found: inout [Problem]) {
         guard case .exterior(let host, let interface) = port.attachment else { return }
         if hosts[host] == nil {
-            found.append(
-                Problem(
-                    port.path, "host \(host) does not exist",
-                    remedy: hosts.isEmpty
-                        ? "list it under hosts" : "use one of \(hosts.keys.sorted().joined(separator: ", "))"))
+            found.add(
+                port.path, "host \(host) does not exist",
+                remedy: hosts.isEmpty
+                    ? "list it under hosts" : "use one of \(hosts.keys.sorted().joined(separator: ", "))")
         }
         if interface.utf8.count > 15 || interface.isEmpty || interface.contains("/")
             || interface.utf8.contains(where: { $0 <= 0x20 || $0 == 0x7f })
         {
-            found.append(
-                Problem(
-                    port.path, "\"\(interface)\" cannot name a network interface",
-                    remedy: "use 1 to 15 characters without space and slash"))
+            found.add(
+                port.path, "\"\(interface)\" cannot name a network interface",
+                remedy: "use 1 to 15 characters without space and slash")
         }
         let holders = ports.bound(to: host, interface: interface)
         if holders.count > 1, let first = holders.min(), first != port.path {
-            found.append(
-                Problem(
-                    port.path, "interface \(interface) on host \(host) is already bound to \(first)",
-                    remedy: "an interface belongs to one port"))
+            found.add(
+                port.path, "interface \(interface) on host \(host) is already bound to \(first)",
+                remedy: "an interface belongs to one port")
         }
     }
 
@@ -319,10 +311,9 @@ extension Topology {
                     if seen.insert(peer.path.device).inserted {
                         queue.append((peer.path.device, peer.path))
                     } else if port.path < peer.path {
-                        found.append(
-                            Problem(
-                                port.path, "the link to \(peer.path) closes a loop of bridges",
-                                remedy: "remove one of the links: a frame would circle for ever"))
+                        found.add(
+                            port.path, "the link to \(peer.path) closes a loop of bridges",
+                            remedy: "remove one of the links: a frame would circle for ever")
                     }
                 }
             }
@@ -334,15 +325,13 @@ extension Topology {
         for host in hosts.values.sorted(by: { $0.name < $1.name }) {
             for (zone, address) in host.tunnelAddresses.sorted(by: { $0.key < $1.key }) {
                 if zones[zone] == nil {
-                    found.append(
-                        Problem(host.name, "tunnel zone \(zone) does not exist", remedy: "list it under zones"))
+                    found.add(host.name, "tunnel zone \(zone) does not exist", remedy: "list it under zones")
                 }
                 // A host may use one address in several zones. Two hosts with one address would be indistinguishable.
                 if let other = taken.updateValue(host.name, forKey: "\(address)"), other != host.name {
-                    found.append(
-                        Problem(
-                            host.name, "\(address) is already the address of host \(other)",
-                            remedy: "each host needs a tunnel address of its own"))
+                    found.add(
+                        host.name, "\(address) is already the address of host \(other)",
+                        remedy: "each host needs a tunnel address of its own")
                 }
             }
         }

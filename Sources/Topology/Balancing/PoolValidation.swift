@@ -6,36 +6,31 @@ extension Topology {
     func check(_ pool: Pool, _ found: inout [Problem]) {
         let name = "pool \(pool.path)"
         if pool.members.count > Pool.membersPerPool {
-            found.append(
-                Problem(
-                    name, "has \(pool.members.count) members, \(Pool.membersPerPool) at most",
-                    remedy: "spread them over several pools"))
+            found.add(
+                name, "has \(pool.members.count) members, \(Pool.membersPerPool) at most",
+                remedy: "spread them over several pools")
         }
         if let seconds = pool.persistence, seconds < 1 || seconds > Pool.longestPersistence {
-            found.append(
-                Problem(
-                    name, "persistence is \(seconds) s", remedy: "use 1 to \(Pool.longestPersistence), or leave it out")
-            )
+            found.add(
+                name, "persistence is \(seconds) s", remedy: "use 1 to \(Pool.longestPersistence), or leave it out")
         }
         if let monitor = pool.monitor { check(monitor, of: pool, &found) }
         var seen: Set<String> = []
         for member in pool.members {
             let own = "\(name) member \(member.name)"
             if !seen.insert(member.name).inserted {
-                found.append(Problem(own, "is there twice", remedy: "give it a larger weight instead"))
+                found.add(own, "is there twice", remedy: "give it a larger weight instead")
             }
             if !isHost(member.address) {
-                found.append(
-                    Problem(
-                        own, "\(member.address) isn't a valid machine address",
-                        remedy: "name addresses that machines can have"))
+                found.add(
+                    own, "\(member.address) isn't a valid machine address",
+                    remedy: "name addresses that machines can have")
             }
             if member.port == 0 {
-                found.append(Problem(own, "port 0 isn't valid", remedy: "use 1 to 65535, or leave it out"))
+                found.add(own, "port 0 isn't valid", remedy: "use 1 to 65535, or leave it out")
             }
             if member.weight > PoolMember.largestWeight {
-                found.append(
-                    Problem(own, "weight is \(member.weight)", remedy: "use 0 to \(PoolMember.largestWeight)"))
+                found.add(own, "weight is \(member.weight)", remedy: "use 0 to \(PoolMember.largestWeight)")
             }
         }
     }
@@ -45,40 +40,35 @@ extension Topology {
         if !HealthMonitor.times.contains(monitor.delay) || !HealthMonitor.times.contains(monitor.timeout)
             || monitor.timeout > monitor.delay
         {
-            found.append(
-                Problem(
-                    name, "delay is \(monitor.delay) ms and timeout \(monitor.timeout) ms",
-                    remedy: "use 0.1 to 3600 seconds, and no timeout that is longer than the delay"))
+            found.add(
+                name, "delay is \(monitor.delay) ms and timeout \(monitor.timeout) ms",
+                remedy: "use 0.1 to 3600 seconds, and no timeout that is longer than the delay")
         }
         if !HealthMonitor.counts.contains(monitor.rise) || !HealthMonitor.counts.contains(monitor.fall) {
-            found.append(
-                Problem(
-                    name, "rise is \(monitor.rise) and fall \(monitor.fall)",
-                    remedy: "use \(HealthMonitor.counts.lowerBound) to \(HealthMonitor.counts.upperBound)"))
+            found.add(
+                name, "rise is \(monitor.rise) and fall \(monitor.fall)",
+                remedy: "use \(HealthMonitor.counts.lowerBound) to \(HealthMonitor.counts.upperBound)")
         }
         if !HealthMonitor.isPath(monitor.path) || monitor.host.map({ !HealthMonitor.isHostName($0) }) ?? false
             || monitor.statuses.isEmpty || monitor.statuses.count > 16
         {
-            found.append(
-                Problem(
-                    name, "has an invalid request",
-                    remedy: "use a path such as /healthz, a host name, and up to 16 ranges of statuses"))
+            found.add(
+                name, "has an invalid request",
+                remedy: "use a path such as /healthz, a host name, and up to 16 ranges of statuses")
         }
         if monitor.hasPort, monitor.port == nil, let member = pool.members.first(where: { $0.port == nil }) {
-            found.append(
-                Problem(
-                    name, "does not know which port of member \(member.name) to ask",
-                    remedy: "set the monitor's port, or the member's"))
+            found.add(
+                name, "does not know which port of member \(member.name) to ask",
+                remedy: "set the monitor's port, or the member's")
         }
     }
 
     func checkVirtualAddresses(of router: Router, _ found: inout [Problem]) {
         let list = router.translation.virtual
         if list.count > VirtualAddress.perRouter {
-            found.append(
-                Problem(
-                    router.path, "has \(list.count) virtual addresses, \(VirtualAddress.perRouter) at most",
-                    remedy: "spread them over several routers"))
+            found.add(
+                router.path, "has \(list.count) virtual addresses, \(VirtualAddress.perRouter) at most",
+                remedy: "spread them over several routers")
         }
         let floating = Set(router.translation.floating.map(\.address))
         let addresses = Set(list.map(\.address))
@@ -86,7 +76,7 @@ extension Topology {
         var taken: [IPAddress: [VirtualAddress]] = [:]
         for virtual in list {
             let name = "\(router.path) virtual address \(virtual.id)"
-            func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+            func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if !ids.insert(virtual.id).inserted {
                 problem("is there twice", "give each virtual address of a router an id of its own")
             }

@@ -5,10 +5,9 @@ import Wire
 extension Topology {
     func check(_ router: Router, _ found: inout [Problem]) {
         if router.routes.count > Topology.routesPerRouter {
-            found.append(
-                Problem(
-                    router.path, "has \(router.routes.count) routes, \(Topology.routesPerRouter) at most",
-                    remedy: "summarize them"))
+            found.add(
+                router.path, "has \(router.routes.count) routes, \(Topology.routesPerRouter) at most",
+                remedy: "summarize them")
             return
         }
         checkSpeaker(of: router, &found)
@@ -19,39 +18,32 @@ extension Topology {
                 if !port.isMonitor,
                     let kept = Port.monitorAddresses.first(where: { $0.network.overlaps(address.network) })
                 {
-                    found.append(
-                        Problem(
-                            port.path,
-                            "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
-                            remedy: "use another network"))
+                    found.add(
+                        port.path, "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
+                        remedy: "use another network")
                 }
                 if let (other, holder) = networks.first(where: { $0.0.overlaps(address.network) }) {
                     let reason =
                         holder.path == port.path && other == address.network
                         ? nil : "\(address) overlaps \(holder.path) \(other)"
                     if let reason {
-                        found.append(
-                            Problem(
-                                port.path, reason,
-                                remedy:
-                                    "two networks of one router must not overlap: narrow one of them, or link them to different routers"
-                            ))
+                        found.add(
+                            port.path, reason,
+                            remedy:
+                                "two networks of one router must not overlap: narrow one of them, or link them to different routers"
+                        )
                     }
                 }
                 networks.append((address.network, port))
             }
             if port.addresses.isEmpty {
-                found.append(
-                    Problem(
-                        port.path, "a router port has no address", remedy: "give it one, as in address: 10.0.0.1/24"))
+                found.add(port.path, "a router port has no address", remedy: "give it one, as in address: 10.0.0.1/24")
             }
         }
         for route in router.routes {
             let name = "\(router.path) route to \(route.destination)"
             if let source = route.source, source.family != route.destination.family {
-                found.append(
-                    Problem(name, "from \(source) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
-                )
+                found.add(name, "from \(source) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
             }
             switch route.nextHop {
             case .blackhole, .reject: break
@@ -59,34 +51,28 @@ extension Topology {
                 if path.isMonitor {
                     found.append(checksOnly(name, path))
                 } else if !own.contains(where: { $0.path == path }) {
-                    found.append(Problem(name, "\(path) is not a port of this router", remedy: knownPorts(own)))
+                    found.add(name, "\(path) is not a port of this router", remedy: knownPorts(own))
                 }
             case .gateway(let gateway, let via):
                 if gateway.family != route.destination.family {
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
-                    )
+                    found.add(
+                        name, "via \(gateway) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
                 } else if via?.isMonitor == true
                     || Port.monitorAddresses.contains(where: { $0.network.contains(gateway) })
                 {
                     found.append(checksOnly(name, via))
                 } else if let via {
                     if !own.contains(where: { $0.path == via }) {
-                        found.append(Problem(name, "\(via) is not a port of this router", remedy: knownPorts(own)))
+                        found.add(name, "\(via) is not a port of this router", remedy: knownPorts(own))
                     }
                 } else if !networks.contains(where: { $0.0.contains(gateway) }) {
                     let known = networks.map { $0.0.description }.joined(separator: ", ")
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is in none of the router's networks",
-                            remedy:
-                                "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port"))
+                    found.add(
+                        name, "via \(gateway) is in none of the router's networks",
+                        remedy: "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port")
                 } else if networks.contains(where: { $0.1.addresses.contains { $0.address == gateway } }) {
-                    found.append(
-                        Problem(
-                            name, "via \(gateway) is the router's own address", remedy: "name the next router's address"
-                        ))
+                    found.add(
+                        name, "via \(gateway) is the router's own address", remedy: "name the next router's address")
                 }
             }
         }

@@ -22,7 +22,7 @@ extension Topology {
 
     func checkSegment(of port: Port, _ found: inout [Problem]) {
         guard let segment = port.segment else { return }
-        func problem(_ text: String, _ remedy: String) { found.append(Problem(port.path, text, remedy: remedy)) }
+        func problem(_ text: String, _ remedy: String) { found.add(port.path, text, remedy: remedy) }
         guard port.kind == .bridge else {
             return problem("is a router's port in segment \(segment.name)", "put it at a bridge, or remove segment")
         }

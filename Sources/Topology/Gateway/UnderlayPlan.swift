@@ -26,7 +26,7 @@ package struct UnderlayPlan: Sendable, Hashable {
     package var problems: [Problem] {
         var found: [Problem] = []
         func problem(_ reason: String, _ remedy: String, _ peer: BGPPeer? = nil) {
-            found.append(Problem(peer.map { "underlay peer \($0.address)" } ?? "underlay", reason, remedy: remedy))
+            found.add(peer.map { "underlay peer \($0.address)" } ?? "underlay", reason, remedy: remedy)
         }
         if loopbacks.isEmpty { problem("has no address", "write loopback: 192.0.2.1") }
         if loopbacks.count > Self.mostLoopbacks {

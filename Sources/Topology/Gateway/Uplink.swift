@@ -62,30 +62,28 @@ extension Topology {
     func checkSpeaker(of router: Router, _ found: inout [Problem]) {
         guard let speaker = router.bgp else {
             for port in ports(of: router.path) where port.uplink?.peers.isEmpty == false {
-                found.append(
-                    Problem(
-                        port.path, "has peers, and its router no autonomous system",
-                        remedy: "set it on the router, as in bgp: { as: 65001 }"))
+                found.add(
+                    port.path, "has peers, and its router no autonomous system",
+                    remedy: "set it on the router, as in bgp: { as: 65001 }")
             }
             return
         }
         if speaker.announced.count > BGPSpeaker.mostAnnounced {
-            found.append(
-                Problem(
-                    "\(router.path) bgp",
-                    "announces \(speaker.announced.count) networks, \(BGPSpeaker.mostAnnounced) at most",
-                    remedy: "summarize them"))
+            found.add(
+                "\(router.path) bgp",
+                "announces \(speaker.announced.count) networks, \(BGPSpeaker.mostAnnounced) at most",
+                remedy: "summarize them")
         }
         var seen: Set<Announcement> = []
         for one in speaker.announced where !seen.insert(one).inserted {
-            found.append(Problem("\(router.path) bgp", "announces \(one) twice", remedy: "leave one of them out"))
+            found.add("\(router.path) bgp", "announces \(one) twice", remedy: "leave one of them out")
         }
     }
 
     func checkUplink(of port: Port, _ found: inout [Problem]) {
         guard let uplink = port.uplink else { return }
         func problem(_ reason: String, _ remedy: String, _ peer: BGPPeer? = nil) {
-            found.append(Problem("\(port.path)" + (peer.map { " peer \($0.address)" } ?? ""), reason, remedy: remedy))
+            found.add("\(port.path)" + (peer.map { " peer \($0.address)" } ?? ""), reason, remedy: remedy)
         }
         guard port.kind == .router else {
             return problem("is a port of a bridge, and has peers", "peers are of ports of routers")

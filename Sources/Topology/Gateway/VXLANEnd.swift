@@ -88,9 +88,7 @@ extension Topology {
 extension Topology {
     func checkVXLAN(of port: Port, _ found: inout [Problem]) {
         guard let end = port.vxlan else { return }
-        func problem(_ reason: String, _ remedy: String) {
-            found.append(Problem("\(port.path) vxlan", reason, remedy: remedy))
-        }
+        func problem(_ reason: String, _ remedy: String) { found.add("\(port.path) vxlan", reason, remedy: remedy) }
         guard port.kind == .bridge || end.speaker != nil else {
             return problem("is set on a router's port", "put it at a port of a bridge, or set as and peers")
         }

@@ -28,7 +28,7 @@ extension Topology {
             for name in field.write(object, .api).items.compactMap(\.text)
             where self[ObjectKey(kind, parts: tenant, name)] == nil {
                 let remedy = "add it to tenant \(tenant), or remove it from \(field.key.name)"
-                found.append(Problem(object.key.label, "\(kind.words) \(name) does not exist", remedy: remedy))
+                found.add(object.key.label, "\(kind.words) \(name) does not exist", remedy: remedy)
             }
         }
     }
@@ -43,13 +43,12 @@ extension Topology {
                     continue
                 }
                 let all = ports.keys.filter { $0.device.tenant == tenant }.map { "\($0.device.name)/\($0.name)" }
-                found.append(Problem(object, "port \(port) does not exist", remedy: suggestion(port, all.sorted())))
+                found.add(object, "port \(port) does not exist", remedy: suggestion(port, all.sorted()))
             }
             guard let device = condition.traversed.map({ DevicePath(tenant: tenant, name: $0.value) }),
                 bridges[device] == nil, routers[device] == nil
             else { return }
-            found.append(
-                Problem(object, "device \(device.name) does not exist", remedy: "name a bridge or router of \(tenant)"))
+            found.add(object, "device \(device.name) does not exist", remedy: "name a bridge or router of \(tenant)")
         }
         for chain in chains.values {
             for rule in chain.rules { check(rule.condition, "chain \(chain.path) rule \(rule.id)", chain.path.tenant) }

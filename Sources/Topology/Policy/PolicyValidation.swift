@@ -10,23 +10,21 @@ extension Topology {
 
     func check(_ chain: Chain, _ found: inout [Problem]) {
         if chain.rules.count > Chain.rulesPerChain {
-            found.append(
-                Problem(
-                    "chain \(chain.path)", "has \(chain.rules.count) rules, \(Chain.rulesPerChain) at most",
-                    remedy: "put some of them into a chain of their own and jump there, or use address groups"))
+            found.add(
+                "chain \(chain.path)", "has \(chain.rules.count) rules, \(Chain.rulesPerChain) at most",
+                remedy: "put some of them into a chain of their own and jump there, or use address groups")
         }
         var ids: Set<String> = []
         for rule in chain.rules {
             let name = "chain \(chain.path) rule \(rule.id)"
             if !ids.insert(rule.id).inserted {
-                found.append(Problem(name, "is there twice", remedy: "give each rule of a chain an id of its own"))
+                found.add(name, "is there twice", remedy: "give each rule of a chain an id of its own")
             }
             check(rule.condition, name, chain.path.tenant, &found)
             if case .jump(let other) = rule.action, self.chain(other, of: chain.path.tenant) == nil {
-                found.append(
-                    Problem(
-                        name, "chain \(other) does not exist",
-                        remedy: "add the chain to tenant \(chain.path.tenant), or jump to another"))
+                found.add(
+                    name, "chain \(other) does not exist",
+                    remedy: "add the chain to tenant \(chain.path.tenant), or jump to another")
             }
         }
     }
@@ -38,16 +36,13 @@ extension Topology {
 
     private func checkJumps(from chain: Chain, _ found: inout [Problem]) {
         if let way = cycle(from: chain) {
-            found.append(
-                Problem(
-                    "chain \(chain.path)", "jumps back to itself: \(way.joined(separator: " -> "))",
-                    remedy: "take one of these jumps away: a packet would go round for ever"))
+            found.add(
+                "chain \(chain.path)", "jumps back to itself: \(way.joined(separator: " -> "))",
+                remedy: "take one of these jumps away: a packet would go round for ever")
         } else if let way = tooDeep(from: chain) {
-            found.append(
-                Problem(
-                    "chain \(chain.path)",
-                    "jumps more than \(Chain.depth) chains deep: \(way.joined(separator: " -> "))",
-                    remedy: "let chains jump to fewer others"))
+            found.add(
+                "chain \(chain.path)", "jumps more than \(Chain.depth) chains deep: \(way.joined(separator: " -> "))",
+                remedy: "let chains jump to fewer others")
         }
     }
 
@@ -89,7 +84,7 @@ extension Topology {
     }
 
     func check(_ condition: Condition, _ name: String, _ tenant: String, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+        func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
         for group in [condition.inPortGroup, condition.outPortGroup, condition.ingressPortGroup].compactMap(\.?.value)
         where !isPortGroup(group, of: tenant) {
             problem("port group \(group) does not exist", "add it to tenant \(tenant), or name another")
@@ -158,11 +153,10 @@ extension Topology {
 
     func check(_ group: AddressGroup, _ found: inout [Problem]) {
         if group.members.count > AddressGroup.membersPerGroup {
-            found.append(
-                Problem(
-                    "address group \(group.path)",
-                    "has \(group.members.count) members, \(AddressGroup.membersPerGroup) at most",
-                    remedy: "use shorter prefixes, or several groups"))
+            found.add(
+                "address group \(group.path)",
+                "has \(group.members.count) members, \(AddressGroup.membersPerGroup) at most",
+                remedy: "use shorter prefixes, or several groups")
         }
     }
 }

@@ -12,32 +12,29 @@ extension Topology {
     func check(_ group: SecurityGroup, _ found: inout [Problem]) {
         let tenant = group.path.tenant
         if portGroups[group.path] != nil {
-            found.append(
-                Problem(
-                    "security group \(group.path)", "is a port group already",
-                    remedy: "both share one set of names: choose another"))
+            found.add(
+                "security group \(group.path)", "is a port group already",
+                remedy: "both share one set of names: choose another")
         }
         for (word, rules) in [("in", group.inward), ("out", group.outward)] {
             let list = "security group \(group.path) \(word)"
             if rules.count > SecurityGroup.rulesPerGroup {
-                found.append(
-                    Problem(
-                        list, "has \(rules.count) rules, \(SecurityGroup.rulesPerGroup) at most",
-                        remedy: "use address groups, or several groups"))
+                found.add(
+                    list, "has \(rules.count) rules, \(SecurityGroup.rulesPerGroup) at most",
+                    remedy: "use address groups, or several groups")
             }
             var ids: Set<String> = []
             for rule in rules {
                 let name = "\(list) rule \(rule.id)"
                 if !ids.insert(rule.id).inserted {
-                    found.append(Problem(name, "is there twice", remedy: "give each rule of a list an id of its own"))
+                    found.add(name, "is there twice", remedy: "give each rule of a list an id of its own")
                 }
                 if case .group(let other) = rule.remote,
                     securityGroups[DevicePath(tenant: tenant, name: other)] == nil
                 {
-                    found.append(
-                        Problem(
-                            name, "security group \(other) does not exist",
-                            remedy: "add it to tenant \(tenant), or name another"))
+                    found.add(
+                        name, "security group \(other) does not exist",
+                        remedy: "add it to tenant \(tenant), or name another")
                     continue
                 }
                 // Security rules are a subset of chain conditions.
@@ -51,7 +48,7 @@ extension Topology {
     }
 
     func checkSecurity(of port: Port, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String) { found.append(Problem(port.path, reason, remedy: remedy)) }
+        func problem(_ reason: String, _ remedy: String) { found.add(port.path, reason, remedy: remedy) }
         if port.security.count > SecurityGroup.groupsPerPort {
             problem(
                 "is in \(port.security.count) security groups, \(SecurityGroup.groupsPerPort) at most",

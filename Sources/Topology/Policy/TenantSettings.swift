@@ -40,17 +40,15 @@ extension Topology {
     func check(_ settings: TenantSettings, _ found: inout [Problem]) {
         for (limit, value) in settings.limits.sorted(by: { $0.key.rawValue < $1.key.rawValue })
         where !(1...TenantSettings.largestLimit).contains(value) {
-            found.append(
-                Problem(
-                    "tenant \(settings.name)", "\(limit.rawValue) is \(value)",
-                    remedy: "use 1 to \(TenantSettings.largestLimit)"))
+            found.add(
+                "tenant \(settings.name)", "\(limit.rawValue) is \(value)",
+                remedy: "use 1 to \(TenantSettings.largestLimit)")
         }
         for (lifetime, value) in settings.lifetimes.sorted(by: { $0.key.rawValue < $1.key.rawValue })
         where !(1...TenantSettings.longestLifetime).contains(value) {
-            found.append(
-                Problem(
-                    "tenant \(settings.name)", "\(lifetime.rawValue) is \(value) seconds",
-                    remedy: "use 1 to \(TenantSettings.longestLifetime)"))
+            found.add(
+                "tenant \(settings.name)", "\(lifetime.rawValue) is \(value) seconds",
+                remedy: "use 1 to \(TenantSettings.longestLifetime)")
         }
     }
 }

@@ -6,17 +6,15 @@ extension Topology {
     func checkTranslation(of router: Router, _ found: inout [Problem]) {
         let translation = router.translation
         if translation.rules.count > Translation.rulesPerRouter {
-            found.append(
-                Problem(
-                    router.path,
-                    "has \(translation.rules.count) nat rules, \(Translation.rulesPerRouter) at most",
-                    remedy: "use ranges and address groups"))
+            found.add(
+                router.path, "has \(translation.rules.count) nat rules, \(Translation.rulesPerRouter) at most",
+                remedy: "use ranges and address groups")
         }
         var ids: Set<String> = []
         for rule in translation.rules {
             let name = "\(router.path) nat rule \(rule.id)"
             if !ids.insert(rule.id).inserted {
-                found.append(Problem(name, "is there twice", remedy: "give each rule of a router an id of its own"))
+                found.add(name, "is there twice", remedy: "give each rule of a router an id of its own")
             }
             check(rule, name, router.path.tenant, &found)
         }
@@ -27,7 +25,7 @@ extension Topology {
     private func check(_ rule: TranslationRule, _ name: String, _ tenant: String, _ found: inout [Problem]) {
         let condition = rule.condition
         check(condition, name, tenant, &found)
-        func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+        func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
         let unstable: [(String, Bool)] = [
             ("state", condition.states != nil), ("direction", condition.direction != nil),
             ("tcpFlags", condition.tcpFlags != nil), ("fragment", condition.fragment != nil),
@@ -108,17 +106,16 @@ extension Topology {
     private func checkFloating(of router: Router, _ found: inout [Problem]) {
         let list = router.translation.floating
         if list.count > Translation.floatingPerRouter {
-            found.append(
-                Problem(
-                    router.path, "has \(list.count) floating addresses, \(Translation.floatingPerRouter) at most",
-                    remedy: "spread the machines over several routers"))
+            found.add(
+                router.path, "has \(list.count) floating addresses, \(Translation.floatingPerRouter) at most",
+                remedy: "spread the machines over several routers")
         }
         let own = ports(of: router.path)
         var addresses: Set<IPAddress> = []
         var targets: Set<FloatingAddress> = []
         for floating in list {
             let name = "\(router.path) floating address \(floating.address)"
-            func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+            func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if !addresses.insert(floating.address).inserted {
                 problem("is there twice", "let it stand for one machine")
             }

@@ -64,15 +64,13 @@ extension AdvertisedPrefix: Record {
 extension Topology {
     func checkAdvertised(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.advertised.count > AdvertisedPrefix.perBridge {
-            found.append(
-                Problem(
-                    bridge.path,
-                    "advertises \(bridge.advertised.count) networks, \(AdvertisedPrefix.perBridge) at most",
-                    remedy: "draw another bridge"))
+            found.add(
+                bridge.path, "advertises \(bridge.advertised.count) networks, \(AdvertisedPrefix.perBridge) at most",
+                remedy: "draw another bridge")
         }
         for (place, one) in bridge.advertised.enumerated() {
             let name = "\(bridge.path) ra \(one.prefix)"
-            func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+            func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if one.prefix.family != .ipv6 || !(16...126).contains(one.prefix.length) || one.prefix.address.isMulticast
                 || one.prefix.address.v6?.isLinkLocal == true
             {

@@ -5,24 +5,22 @@ import Wire
 extension Topology {
     func checkDHCP(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.dhcp.count > DHCPSubnet.perBridge {
-            found.append(
-                Problem(
-                    bridge.path, "has \(bridge.dhcp.count) networks with DHCP, \(DHCPSubnet.perBridge) at most",
-                    remedy: "draw another bridge"))
+            found.add(
+                bridge.path, "has \(bridge.dhcp.count) networks with DHCP, \(DHCPSubnet.perBridge) at most",
+                remedy: "draw another bridge")
         }
         for (place, subnet) in bridge.dhcp.enumerated() {
             if let other = bridge.dhcp[..<place].first(where: { $0.subnet.overlaps(subnet.subnet) }) {
-                found.append(
-                    Problem(
-                        "\(bridge.path) dhcp \(subnet.subnet)", "overlaps \(other.subnet)",
-                        remedy: "give each network once"))
+                found.add(
+                    "\(bridge.path) dhcp \(subnet.subnet)", "overlaps \(other.subnet)", remedy: "give each network once"
+                )
             }
             check(subnet, "\(bridge.path) dhcp \(subnet.subnet)", &found)
         }
     }
 
     private func check(_ subnet: DHCPSubnet, _ name: String, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+        func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
         let family = subnet.subnet.family
         if family == .ipv4 {
             guard (8...30).contains(subnet.subnet.length) else {

@@ -184,7 +184,7 @@ extension Mirror.Target: CustomStringConvertible {
 extension Topology {
     func check(_ mirror: Mirror, _ found: inout [Problem]) {
         let name = "mirror \(mirror.path)"
-        func problem(_ reason: String, _ remedy: String) { found.append(Problem(name, reason, remedy: remedy)) }
+        func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
         if mirror.sources.isEmpty { problem("copies nothing", "set from: [bridge/port]") }
         if mirror.sources.count > Mirror.mostSources {
             problem(
@@ -261,18 +261,16 @@ extension Topology {
         _ conditions: [Condition], of name: String, _ tenant: String, most: Int, _ found: inout [Problem]
     ) {
         if conditions.count > most {
-            found.append(
-                Problem(
-                    name, "has \(conditions.count) conditions, \(most) at most",
-                    remedy: "use networks and ranges, or make several"))
+            found.add(
+                name, "has \(conditions.count) conditions, \(most) at most",
+                remedy: "use networks and ranges, or make several")
         }
         for (place, condition) in conditions.enumerated() {
             check(condition, "\(name) match \(place + 1)", tenant, &found)
             if condition.readsState {
-                found.append(
-                    Problem(
-                        "\(name) match \(place + 1)", "asks for connections, which filters know",
-                        remedy: "leave out state and direction"))
+                found.add(
+                    "\(name) match \(place + 1)", "asks for connections, which filters know",
+                    remedy: "leave out state and direction")
             }
         }
     }
@@ -289,10 +287,9 @@ extension Topology {
     /// Reports missing sources. Applies only to new or changed mirrors.
     func checkSources(of mirror: Mirror, _ found: inout [Problem]) {
         for source in missingSources(of: mirror) {
-            found.append(
-                Problem(
-                    "mirror \(mirror.path)", "copies from \(source), which does not exist",
-                    remedy: "name a device or device/port of tenant \(mirror.path.tenant)"))
+            found.add(
+                "mirror \(mirror.path)", "copies from \(source), which does not exist",
+                remedy: "name a device or device/port of tenant \(mirror.path.tenant)")
         }
     }
 }

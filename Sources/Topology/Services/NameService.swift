@@ -42,9 +42,7 @@ extension NameService: Record {
 
 extension Topology {
     func check(_ service: NameService, of bridge: Bridge, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String) {
-            found.append(Problem("\(bridge.path) dns", reason, remedy: remedy))
-        }
+        func problem(_ reason: String, _ remedy: String) { found.add("\(bridge.path) dns", reason, remedy: remedy) }
         if DHCPSubnet.domain(service.domain) == nil || service.domain.utf8.count > 128 {
             problem("domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 letters")
         }

@@ -132,9 +132,7 @@ extension Topology {
     }
 
     func check(_ quality: PortQuality, of port: Port, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String) {
-            found.append(Problem("\(port.path) qos", reason, remedy: remedy))
-        }
+        func problem(_ reason: String, _ remedy: String) { found.add("\(port.path) qos", reason, remedy: remedy) }
         if port.kind == .router { problem("isn't supported on a router's port", "set it on a machine's port") }
         if case .peer = port.attachment { problem("isn't supported on a link", "set it on a machine's port") }
         for (name, limit) in [("egress", quality.egress), ("ingress", quality.ingress)] {
@@ -172,18 +170,17 @@ extension Topology {
         for host in places {
             guard let rate = hosts[host]?.rate else { continue }
             if !RateLimit.rates.contains(rate) {
-                found.append(Problem(host, "rate is \(rate) kbit/s", remedy: "use 64k to 400G"))
+                found.add(host, "rate is \(rate) kbit/s", remedy: "use 64k to 400G")
             }
             let most = UInt64(rate) * Host.promisable / 100
             let promised = promised(by: host)
             if promised > most {
-                found.append(
-                    Problem(
-                        host,
-                        "promises \(PortQuality.text(promised * 1000, 1000)) to its machines, of \(PortQuality.text(UInt64(rate) * 1000, 1000))",
-                        remedy:
-                            "leave a tenth to all others: promise \(PortQuality.text(most * 1000, 1000)) at most (guarantee of qos), or move machines"
-                    ))
+                found.add(
+                    host,
+                    "promises \(PortQuality.text(promised * 1000, 1000)) to its machines, of \(PortQuality.text(UInt64(rate) * 1000, 1000))",
+                    remedy:
+                        "leave a tenth to all others: promise \(PortQuality.text(most * 1000, 1000)) at most (guarantee of qos), or move machines"
+                )
             }
         }
     }

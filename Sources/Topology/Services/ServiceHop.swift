@@ -81,7 +81,7 @@ extension Topology {
     func checkServices(of port: Port, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String, _ place: Int? = nil) {
             let name = "\(port.path) services" + (place.map { " \($0 + 1)" } ?? "")
-            found.append(Problem(name, reason, remedy: remedy))
+            found.add(name, reason, remedy: remedy)
         }
         if port.kind == .router || port.isMonitor {
             problem("aren't supported on a router's port", "set them on a machine's port")
