@@ -15,7 +15,7 @@ private enum Binding {
         let path = "/v1/ports/\(percentEncoded(try Objects.name(name, of: kind)))"
         var refused: (port: Value, error: APIRefusal)?
         while true {
-            var port: Value = try await client.ask { try await $0.value("GET", path) }
+            var port: Value = try await client.value("GET", path)
             if let peer = port["peer"]?.text {
                 throw ValidationError("\(name) is linked to \(peer): only ports of machines are bound to an interface")
             }
@@ -44,7 +44,7 @@ private enum Binding {
 }
 
 /// `selvage bind`.
-struct BindCommand: AsyncParsableCommand {
+struct BindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "bind", abstract: "Bind a port to an interface of a host.",
         discussion: """
@@ -58,20 +58,18 @@ struct BindCommand: AsyncParsableCommand {
     @Argument(help: "The host.") var host: String
     @Argument(help: "The interface there.") var interface: String
 
-    func run() async throws {
-        try await reporting {
-            let answer = try await Binding.change(port, client, waiting.query) {
-                ($0["host"], $0["interface"]) = (.string(host), .string(interface))
-            }
-            print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
-            try waiting.report(answer.wait)
-            if answer.wait != nil { await Binding.noteProblem(of: port, on: host, client) }
+    func perform() async throws {
+        let answer = try await Binding.change(port, client, waiting.query) {
+            ($0["host"], $0["interface"]) = (.string(host), .string(interface))
         }
+        print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
+        try waiting.report(answer.wait)
+        if answer.wait != nil { await Binding.noteProblem(of: port, on: host, client) }
     }
 }
 
 /// `selvage unbind`.
-struct UnbindCommand: AsyncParsableCommand {
+struct UnbindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "unbind", abstract: "Unbind a port from its interface.",
         discussion: "For hooks of hypervisors: when a machine has stopped.\n\n" + ExitStatus.help)
@@ -80,24 +78,22 @@ struct UnbindCommand: AsyncParsableCommand {
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.") var from: String?
 
-    func run() async throws {
-        try await reporting {
-            var isElsewhere = false
-            let answer = try await Binding.change(port, client, waiting.query) { resource in
-                isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
-                if !isElsewhere { (resource["host"], resource["interface"]) = (nil, nil) }
-            }
-            print(
-                isElsewhere
-                    ? "\(port) is not bound to \(from ?? "")"
-                    : "\(port) is bound to nothing, revision \(answer.revision)")
-            try waiting.report(answer.wait)
+    func perform() async throws {
+        var isElsewhere = false
+        let answer = try await Binding.change(port, client, waiting.query) { resource in
+            isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
+            if !isElsewhere { (resource["host"], resource["interface"]) = (nil, nil) }
         }
+        print(
+            isElsewhere
+                ? "\(port) is not bound to \(from ?? "")"
+                : "\(port) is bound to nothing, revision \(answer.revision)")
+        try waiting.report(answer.wait)
     }
 }
 
 /// `selvage migrate`.
-struct MigrateCommand: AsyncParsableCommand {
+struct MigrateCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "migrate", abstract: "Move a port to another host, its connections with it.",
         discussion: """
@@ -114,28 +110,26 @@ struct MigrateCommand: AsyncParsableCommand {
     @Argument(help: "The host that it moves to.") var host: String
     @Option(help: "The interface on the new host, if its name differs.") var interface: String?
 
-    func run() async throws {
-        try await reporting {
-            var old = ""
-            try await waitForState()
-            let query = [("wait", "true"), ("waitSeconds", "\(waitSeconds)"), ("moves", "true")]
-            let answer = try await Binding.change(port, client, query) { resource in
-                guard let from = resource["host"]?.text, let name = resource["interface"]?.text else {
-                    throw ValidationError(
-                        "\(port) is bound to no host: selvage bind \(port) \(host) INTERFACE binds it")
-                }
-                old = from
-                (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))
+    func perform() async throws {
+        var old = ""
+        try await waitForState()
+        let query = [("wait", "true"), ("waitSeconds", "\(waitSeconds)"), ("moves", "true")]
+        let answer = try await Binding.change(port, client, query) { resource in
+            guard let from = resource["host"]?.text, let name = resource["interface"]?.text else {
+                throw ValidationError(
+                    "\(port) is bound to no host: selvage bind \(port) \(host) INTERFACE binds it")
             }
-            print(
-                old == host
-                    ? "\(port) is at \(host) already"
-                    : "\(port) moved from \(old) to \(host), revision \(answer.revision)")
-            var options = WaitOptions()
-            options.waitSeconds = waitSeconds
-            try options.report(answer.wait)
-            await Binding.noteProblem(of: port, on: host, client)
+            old = from
+            (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))
         }
+        print(
+            old == host
+                ? "\(port) is at \(host) already"
+                : "\(port) moved from \(old) to \(host), revision \(answer.revision)")
+        var options = WaitOptions()
+        options.waitSeconds = waitSeconds
+        try options.report(answer.wait)
+        await Binding.noteProblem(of: port, on: host, client)
     }
 
     /// Waits until the host has caught up with the queried node.

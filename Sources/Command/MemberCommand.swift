@@ -7,7 +7,7 @@ import Topology
 import Wire
 
 /// `selvage member`.
-struct MemberCommand: AsyncParsableCommand {
+struct MemberCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "member",
         abstract: "Show, change, add or remove the members of a pool.",
@@ -51,30 +51,28 @@ struct MemberCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    func perform() async throws {
         guard let address else { return try await show() }
         try await change(address)
     }
 
     private func show() async throws {
-        try await reporting {
-            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
-            let members: [MemberAnswer] = try await client.ask { try await $0.value("GET", path) }
-            try output.show(members) {
-                LabPrinter.table(
-                    ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"],
-                    members.flatMap { one in
-                        let known = [
-                            Self.name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up",
-                        ]
-                        if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
-                        return one.views.map {
-                            known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"]
-                        }
-                    })
-                // Scripts read lines of members.
-                if isatty(STDOUT_FILENO) == 1 { print("\n\(Self.summary(members))") }
-            }
+        let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
+        let members: [MemberAnswer] = try await client.value("GET", path)
+        try output.show(members) {
+            LabPrinter.table(
+                ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"],
+                members.flatMap { one in
+                    let known = [
+                        Self.name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up",
+                    ]
+                    if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
+                    return one.views.map {
+                        known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"]
+                    }
+                })
+            // Scripts read lines of members.
+            if isatty(STDOUT_FILENO) == 1 { print("\n\(Self.summary(members))") }
         }
     }
 
@@ -88,45 +86,43 @@ struct MemberCommand: AsyncParsableCommand {
     }
 
     private func change(_ member: String) async throws {
-        try await reporting {
-            let (address, port) = try parse(member)
-            let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
-            var resource: Value = try await client.ask { try await $0.value("GET", path) }
-            var members = resource["members"]?.items ?? []
-            let place = members.firstIndex {
-                $0["address"]?.text == "\(address)" && $0["port"] == port.map(Value.integer)
-            }
-            if add {
-                if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
-                var new = PoolMember(address, port: port.map { UInt16($0) }).value(.api)
-                (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
-                members.append(new)
-            } else {
-                guard let place else {
-                    let known = members.map { Self.name($0) }.joined(separator: ", ")
-                    throw Complaint(
-                        "\(member) is no member of \(pool): "
-                            + (known.isEmpty ? "it has none" : "it has \(known)") + "; --add adds one")
-                }
-                if remove {
-                    members.remove(at: place)
-                } else {
-                    if let state { members[place]["state"] = .string(state) }
-                    if let weight { members[place]["weight"] = .integer(weight) }
-                }
-            }
-            let revision = resource["revision"]?.text ?? "0"
-            resource["members"] = .array(members)
-            let sent = Array(try JSONEncoder().encode(resource))
-            let response = try await client.ask {
-                try await $0.call(
-                    "PUT", path, query: waiting.query, headers: [("If-Match", "\(revision)")], body: sent)
-            }
-            let answer = try JSONDecoder().decode(ChangeAnswer.self, from: Data(response.body))
-            let what = remove ? "is out of" : add ? "is in" : "is set in"
-            print("\(member) \(what) \(pool), revision \(answer.revision)")
-            try waiting.report(answer.wait)
+        let (address, port) = try parse(member)
+        let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
+        var resource: Value = try await client.value("GET", path)
+        var members = resource["members"]?.items ?? []
+        let place = members.firstIndex {
+            $0["address"]?.text == "\(address)" && $0["port"] == port.map(Value.integer)
         }
+        if add {
+            if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
+            var new = PoolMember(address, port: port.map { UInt16($0) }).value(.api)
+            (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
+            members.append(new)
+        } else {
+            guard let place else {
+                let known = members.map { Self.name($0) }.joined(separator: ", ")
+                throw Complaint(
+                    "\(member) is no member of \(pool): "
+                        + (known.isEmpty ? "it has none" : "it has \(known)") + "; --add adds one")
+            }
+            if remove {
+                members.remove(at: place)
+            } else {
+                if let state { members[place]["state"] = .string(state) }
+                if let weight { members[place]["weight"] = .integer(weight) }
+            }
+        }
+        let revision = resource["revision"]?.text ?? "0"
+        resource["members"] = .array(members)
+        let sent = Array(try JSONEncoder().encode(resource))
+        let response = try await client.ask {
+            try await $0.call(
+                "PUT", path, query: waiting.query, headers: [("If-Match", "\(revision)")], body: sent)
+        }
+        let answer = try JSONDecoder().decode(ChangeAnswer.self, from: Data(response.body))
+        let what = remove ? "is out of" : add ? "is in" : "is set in"
+        print("\(member) \(what) \(pool), revision \(answer.revision)")
+        try waiting.report(answer.wait)
     }
 
     private static func name(_ member: Value) -> String {

@@ -25,7 +25,7 @@ struct WaitOptions: ParsableArguments {
 }
 
 /// `selvage apply`.
-struct ApplyCommand: AsyncParsableCommand {
+struct ApplyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Update tenants to match a manifest.",
         discussion: """
@@ -44,17 +44,15 @@ struct ApplyCommand: AsyncParsableCommand {
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
 
-    func run() async throws {
-        try await reporting {
-            let plan = try await Plans.ask(client, file, dryRun: dryRun, keep: keep, waiting.query)
-            try output.show(plan) { Plans.show(plan) }
-            try waiting.report(plan.wait)
-        }
+    func perform() async throws {
+        let plan = try await Plans.ask(client, file, dryRun: dryRun, keep: keep, waiting.query)
+        try output.show(plan) { Plans.show(plan) }
+        try waiting.report(plan.wait)
     }
 }
 
 /// `selvage diff`.
-struct DiffCommand: AsyncParsableCommand {
+struct DiffCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "diff", abstract: "Show the changes that a manifest would make.",
         discussion: "Exit status 0 when nothing would change, 1 when something would.")
@@ -63,17 +61,15 @@ struct DiffCommand: AsyncParsableCommand {
     @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
     @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
 
-    func run() async throws {
-        try await reporting {
-            let plan = try await Plans.ask(client, file, dryRun: true, keep: keep, [])
-            try output.show(plan) { Plans.show(plan) }
-            if !plan.items.isEmpty { throw ExitCode(1) }
-        }
+    func perform() async throws {
+        let plan = try await Plans.ask(client, file, dryRun: true, keep: keep, [])
+        try output.show(plan) { Plans.show(plan) }
+        if !plan.items.isEmpty { throw ExitCode(1) }
     }
 }
 
 /// `selvage get`.
-struct GetCommand: AsyncParsableCommand {
+struct GetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "List objects of a kind, or show one.",
         discussion: """
@@ -91,35 +87,32 @@ struct GetCommand: AsyncParsableCommand {
     @Option(help: "Only ports on this host.") var host: String?
     @Flag(help: "Read the node's local state: works without a quorum.") var stale = false
 
-    func run() async throws {
+    func perform() async throws {
         if kind == "node" || kind == "nodes" {
-            var list = ClusterCommand.List()
-            list = try ClusterCommand.List.parse([])
+            var list = try ClusterCommand.List.parse([])
             list.client = client
             list.output = output
-            return try await list.run()
+            return try await list.perform()
         }
-        try await reporting {
-            let kind = try Objects.kind(kind)
-            var query = stale ? [("stale", "true")] : []
-            if let name {
-                let object = try await Objects.one(client, kind, name, query)
-                return try output.showJSON(object) { Objects.table(kind, [object]) }
-            }
-            for (key, value) in [("tenant", tenant), ("device", device), ("host", host)] {
-                if let value { query.append((key, value)) }
-            }
-            let all = try await Objects.list(client, kind, query)
-            try output.showJSON(all) {
-                if all.isEmpty { return note("no \(kind.plural)") }
-                Objects.table(kind, all)
-            }
+        let kind = try Objects.kind(kind)
+        var query = stale ? [("stale", "true")] : []
+        if let name {
+            let object = try await Objects.one(client, kind, name, query)
+            return try output.showJSON(object) { Objects.table(kind, [object]) }
+        }
+        for (key, value) in [("tenant", tenant), ("device", device), ("host", host)] {
+            if let value { query.append((key, value)) }
+        }
+        let all = try await Objects.list(client, kind, query)
+        try output.showJSON(all) {
+            if all.isEmpty { return note("no \(kind.plural)") }
+            Objects.table(kind, all)
         }
     }
 }
 
 /// `selvage describe`.
-struct DescribeCommand: AsyncParsableCommand {
+struct DescribeCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "describe", abstract: "Show one object and its related objects.")
     @OptionGroup var client: ClientOptions
@@ -127,25 +120,23 @@ struct DescribeCommand: AsyncParsableCommand {
     @Argument(help: "The object.") var name: String
     @Flag(help: "Read the node's local state.") var stale = false
 
-    func run() async throws {
-        try await reporting {
-            let kind = try Objects.kind(kind)
-            let query = stale ? [("stale", "true")] : []
-            let object = try await Objects.one(client, kind, name, query)
-            print(YAMLText.write(object), terminator: "")
-            // Ports can be listed by the device or the host that they are on.
-            let filter = kind.layout == .devices ? "device" : kind.name
-            for part in ObjectKind.all where part.naming == .ofDevice && ["device", "host"].contains(filter) {
-                let parts = try await Objects.list(client, part, query + [(filter, name)])
-                print("\(part.plural)\(filter == "host" ? " on it" : ""): \(parts.isEmpty ? "none" : "")")
-                if !parts.isEmpty { Objects.table(part, parts) }
-            }
+    func perform() async throws {
+        let kind = try Objects.kind(kind)
+        let query = stale ? [("stale", "true")] : []
+        let object = try await Objects.one(client, kind, name, query)
+        print(YAMLText.write(object), terminator: "")
+        // Ports can be listed by the device or the host that they are on.
+        let filter = kind.layout == .devices ? "device" : kind.name
+        for part in ObjectKind.all where part.naming == .ofDevice && ["device", "host"].contains(filter) {
+            let parts = try await Objects.list(client, part, query + [(filter, name)])
+            print("\(part.plural)\(filter == "host" ? " on it" : ""): \(parts.isEmpty ? "none" : "")")
+            if !parts.isEmpty { Objects.table(part, parts) }
         }
     }
 }
 
 /// `selvage delete`.
-struct DeleteCommand: AsyncParsableCommand {
+struct DeleteCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "delete", abstract: "Delete an object.", discussion: ExitStatus.help)
     @OptionGroup var client: ClientOptions
@@ -154,22 +145,18 @@ struct DeleteCommand: AsyncParsableCommand {
     @Argument(help: "The object.") var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
 
-    func run() async throws {
-        try await reporting {
-            let kind = try Objects.kind(kind)
-            let query = waiting.query + (cascade ? [("cascade", "true")] : [])
-            let answer: ChangeAnswer = try await client.ask {
-                try await $0.value(
-                    "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
-            }
-            print("\(kind.name) \(name) is gone, revision \(answer.revision)")
-            try waiting.report(answer.wait)
-        }
+    func perform() async throws {
+        let kind = try Objects.kind(kind)
+        let query = waiting.query + (cascade ? [("cascade", "true")] : [])
+        let answer: ChangeAnswer = try await client.value(
+            "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
+        print("\(kind.name) \(name) is gone, revision \(answer.revision)")
+        try waiting.report(answer.wait)
     }
 }
 
 /// `selvage export`.
-struct ExportCommand: AsyncParsableCommand {
+struct ExportCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "export", abstract: "Print the topology as a manifest that recreates it.")
     @OptionGroup var client: ClientOptions
@@ -177,20 +164,17 @@ struct ExportCommand: AsyncParsableCommand {
     @Flag(help: "Include ports with an owner, as ordinary ports.") var managed = false
     @Flag(help: "Read the node's local state.") var stale = false
 
-    func run() async throws {
-        try await reporting {
-            var query = stale ? [("stale", "true")] : []
-            if let tenant { query.append(("tenant", tenant)) }
-            if managed { query.append(("managed", "true")) }
-            let sent = query
-            let answer = try await client.ask { try await $0.call("GET", "/v1/export", query: sent) }
-            print(String(decoding: answer.body, as: UTF8.self), terminator: "")
-        }
+    func perform() async throws {
+        var query = stale ? [("stale", "true")] : []
+        if let tenant { query.append(("tenant", tenant)) }
+        if managed { query.append(("managed", "true")) }
+        let answer = try await client.call("GET", "/v1/export", query: query)
+        print(String(decoding: answer.body, as: UTF8.self), terminator: "")
     }
 }
 
 /// `selvage watch`.
-struct WatchCommand: AsyncParsableCommand {
+struct WatchCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "watch", abstract: "Print changes as they happen.",
         discussion:
@@ -203,25 +187,23 @@ struct WatchCommand: AsyncParsableCommand {
     @Option(name: .shortAndLong, help: "Output format: table or json (one object a line).") var output = OutputFormat
         .table
 
-    func run() async throws {
-        try await reporting {
-            var query: [(String, String)] = []
-            if let revision { query.append(("revision", "\(revision)")) }
-            if let kind { query.append(("kind", try Objects.kind(kind).name)) }
-            if let tenant { query.append(("tenant", tenant)) }
-            var text = ""
-            for try await part in try client.clients()[0].stream("GET", "/v1/watch", query: query) {
-                switch part {
-                case .head(let status, let headers):
-                    guard status == 200 else {
-                        throw APIClient.refusal(.init(status: status, headers: headers, body: []))
-                    }
-                case .body(let bytes):
-                    text += String(decoding: bytes, as: UTF8.self)
-                    while let end = text.range(of: "\n\n") {
-                        try show(String(text[..<end.lowerBound]))
-                        text = String(text[end.upperBound...])
-                    }
+    func perform() async throws {
+        var query: [(String, String)] = []
+        if let revision { query.append(("revision", "\(revision)")) }
+        if let kind { query.append(("kind", try Objects.kind(kind).name)) }
+        if let tenant { query.append(("tenant", tenant)) }
+        var text = ""
+        for try await part in try client.clients()[0].stream("GET", "/v1/watch", query: query) {
+            switch part {
+            case .head(let status, let headers):
+                guard status == 200 else {
+                    throw APIClient.refusal(.init(status: status, headers: headers, body: []))
+                }
+            case .body(let bytes):
+                text += String(decoding: bytes, as: UTF8.self)
+                while let end = text.range(of: "\n\n") {
+                    try show(String(text[..<end.lowerBound]))
+                    text = String(text[end.upperBound...])
                 }
             }
         }
@@ -280,11 +262,9 @@ enum Objects {
     static func one(
         _ client: ClientOptions, _ kind: ObjectKind, _ name: String, _ query: [(String, String)]
     ) async throws -> [String: Any] {
-        let body = try await client.ask {
-            try await $0.call(
-                "GET", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query
-            ).body
-        }
+        let body = try await client.call(
+            "GET", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query
+        ).body
         return try JSONSerialization.jsonObject(with: Data(body)) as? [String: Any] ?? [:]
     }
 
@@ -295,7 +275,7 @@ enum Objects {
         var after: String?
         repeat {
             let sent = query + [("limit", "5000")] + (after.map { [("after", $0)] } ?? [])
-            let body = try await client.ask { try await $0.call("GET", "/v1/\(kind.plural)", query: sent).body }
+            let body = try await client.call("GET", "/v1/\(kind.plural)", query: sent).body
             let page = try JSONSerialization.jsonObject(with: Data(body)) as? [String: Any] ?? [:]
             all += page["items"] as? [[String: Any]] ?? []
             after = page["next"] as? String
