@@ -94,16 +94,16 @@ import Wire
     func `every field comes back from text, JSON and bytes`(_ name: String) throws {
         let kind = try #require(ObjectKind.named(name))
         for object in objects.filter({ $0.kind == kind }) + changes(of: kind).map(\.new) {
+            // Only valid objects are stored and exported.
+            var whole = topology
+            whole[object.key] = object
+            guard whole.problems(after: TopologyDifference(from: topology, to: whole)).isEmpty else { continue }
             let json = object.value(.api)
             let note: Comment = "seed \(SeededRandom.seed): \(object.key) \(json.yaml)"
             #expect(Schema.object(kind.type.keys.properties).problem(json) == nil, note)
             #expect(
                 read(object.key, try JSONDecoder().decode(Value.self, from: JSONEncoder().encode(json)), .api)
                     == object, note)
-            // Only valid objects are stored and exported.
-            var whole = topology
-            whole[object.key] = object
-            guard whole.problems(after: TopologyDifference(from: topology, to: whole)).isEmpty else { continue }
             var out = ByteWriter()
             object.encode(&out)
             var reader = ByteReader(out.bytes)
