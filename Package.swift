@@ -22,6 +22,10 @@ let strict: [SwiftSetting] =
 let small =
     strict + [.unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))]
 
+/// For rooms whose lookups lie on the path of a packet: other rooms inline them, as if all were one target. `@inlinable` would
+/// do the same only if every record and field that a lookup touches were public.
+let inlined = strict + [.unsafeFlags(["-Xfrontend", "-enable-cmo-everything"], .when(configuration: .release))]
+
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [
     .unsafeFlags(
@@ -77,10 +81,9 @@ let package = Package(
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
-        // Floor 3: what happens to a packet; who carries it out; how a drawing is read.
-        room(
-            "Simulation",
-            ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")]),
+        // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
+        room("Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")], inlined),
+        room("FlowTables", ["Wire", "Topology"], inlined),
         room("Datapath", ["Wire", "Linux", "Netlink", "CLinux", "CNetlink"]),
         room(
             "Store",
@@ -91,16 +94,14 @@ let package = Package(
             ]),
         room("Manifest", ["Wire", "Topology", .product(name: "Yams", package: "Yams")], small),
 
-        // Floor 4: what packets left behind, on all hosts.
-        room("FlowState", ["Wire", "Simulation", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
+        // Floor 4: what happens to a packet; what packets left behind, on all hosts.
+        room("Simulation", ["Wire", "Topology", "Fabric", "FlowTables", .product(name: "HashTreeCollections", package: "swift-collections")]),
+        room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
 
         // Floor 5: the forwarding engine.
         room(
             "Agent",
-            [
-                "Wire", "Topology", "Simulation", "FlowState", "Gossip", "Datapath", "Linux", "Netlink",
-                .product(name: "DequeModule", package: "swift-collections"),
-            ]),
+            ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux", "Netlink", .product(name: "DequeModule", package: "swift-collections")]),
 
         // ... and how members of pools are checked, from inside their network.
         room(
@@ -111,14 +112,10 @@ let package = Package(
             ]),
         room(
             "Health",
-            [
-                "Wire", "Topology", "Simulation", "Netlink", "TLS", "Linux", "CLinux",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ]),
+            ["Wire", "Topology", "FlowTables", "Netlink", "TLS", "Linux", "CLinux", .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio")]),
 
         // ... and how routers outside are spoken with.
-        room("Gateway", ["Wire", "Topology", "Simulation", "Netlink", "Linux", "CLinux"], small),
+        room("Gateway", ["Wire", "Topology", "Netlink", "Linux", "CLinux"], small),
 
         // Floor 6: how the cluster is asked.
         room(
@@ -140,11 +137,7 @@ let package = Package(
         // Floor 8: one node.
         room(
             "Node",
-            [
-                "Wire", "Topology", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest", "Agent", "Consensus",
-                "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux", "Netlink", "CLinux",
-                .product(name: "NIOCore", package: "swift-nio"),
-            ], small),
+            ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest", "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux", "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio")], small),
 
         // ... and a whole cluster on one host.
         room("Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Linux", "Netlink", "CLinux"], small),
@@ -169,31 +162,26 @@ let package = Package(
 
         // What tests share, and the tests, a target a room.
         .target(
-            name: "TestSupport", dependencies: ["Wire", "Topology", "Manifest", "Simulation"],
+            name: "TestSupport", dependencies: ["Wire", "Topology", "FlowTables", "Manifest"],
             path: "Tests/TestSupport",
             swiftSettings: strict),
         .target(name: "CCount", path: "Tests/Bench/CCount"),
         .executableTarget(
             name: "selvage-bench",
-            dependencies: [
-                "Wire", "Topology", "Manifest", "Simulation", "FlowState", "Gossip", "Agent", "Consensus", "Store",
-                "TLS",
-                "Linux", "CLinux", "CCount", "TestSupport",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
+            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest", "FlowState", "Gossip", "Agent", "Consensus", "Store", "TLS", "Linux", "CLinux", "CCount", "TestSupport", .product(name: "ArgumentParser", package: "swift-argument-parser")],
             path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
         tests("Wire"),
         tests("Topology", ["Wire"]),
         tests("Manifest", ["Wire", "Topology"]),
-        tests("Simulation", ["Wire", "Topology"]),
+        tests("Simulation", ["Wire", "Topology", "Fabric", "FlowTables"]),
         tests("Datapath", ["Wire", "Linux", "Netlink", "CLinux"]),
-        tests("FlowState", ["Wire", "Simulation", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),
-        tests("Agent", ["Wire", "Simulation", "FlowState", "Datapath"]),
+        tests("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),
+        tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
         tests("Consensus", ["ClusterSimulation"]),
         tests("Gossip", ["Wire"]),
-        tests("Health", ["Wire", "Topology", "Simulation"]),
-        tests("Gateway", ["Wire", "Topology", "Simulation", "Manifest", "Netlink", "Linux", "CLinux"]),
-        tests("Names", ["Wire", "Topology", "Simulation"]),
+        tests("Health", ["Wire", "Topology", "FlowTables"]),
+        tests("Gateway", ["Wire", "Topology", "Manifest", "Netlink", "Linux", "CLinux"]),
+        tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
         tests("Command", ["API"]),
         tests("Node", ["Topology", "Founding", "TLS"]),
         tests(
@@ -207,17 +195,11 @@ let package = Package(
         // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
         .target(
             name: "ClusterSimulation",
-            dependencies: [
-                "Wire", "Topology", "Consensus", "Gossip", "Simulation", "FlowState", "Datapath", "Agent",
-                "TestSupport",
-            ], path: "Tests/ClusterSimulation",
+            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent", "TestSupport"], path: "Tests/ClusterSimulation",
             swiftSettings: strict),
         .executableTarget(
             name: "selvage-sim",
-            dependencies: [
-                "ClusterSimulation", "Consensus", "FlowState", "Linux", "Simulation", "TestSupport", "Topology", "Wire",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
+            dependencies: ["ClusterSimulation", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire", "Fabric", "FlowTables", "Simulation", .product(name: "ArgumentParser", package: "swift-argument-parser")],
             path: "Tests/Simulator", swiftSettings: strict, linkerSettings: alone),
     ]
 )
@@ -226,11 +208,7 @@ if let fuzzer {
     package.targets.append(
         .executableTarget(
             name: "selvage-fuzz",
-            dependencies: [
-                "Wire", "Topology", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath", "Manifest", "Agent",
-                "Consensus", "Store",
-                "TLS", "API", "Founding", "Node", "TestSupport", .product(name: "NIOCore", package: "swift-nio"),
-            ],
+            dependencies: ["Wire", "Topology", "Fabric", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath", "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport", .product(name: "NIOCore", package: "swift-nio")],
             path: "Tests/Fuzz", exclude: ["Corpus"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],
             linkerSettings: [.unsafeFlags([fuzzer, "-lstdc++"])]))

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import Linux
-import Simulation
 import Synchronization
 import Topology
+import Wire
 
 /// Bindings of ports to interfaces of this host. They follow the topology, as far as the interfaces exist.
 extension Agent {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import Fabric
 import Synchronization
 import Topology
+import Wire
 
 /// Changes on the host: interfaces that appear or disappear, and changes of other programs to the datapath.
 extension Agent {

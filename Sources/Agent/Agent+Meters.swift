@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import Fabric
 import Topology
 import Wire
 

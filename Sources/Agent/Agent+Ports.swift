@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import FlowState
+import FlowTables
 import Linux
-import Simulation
 import Topology
 import Wire
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Netlink
-import Simulation
 import Topology
 import Wire
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import FlowState
+import FlowTables
 import Glibc
 import Linux
-import Simulation
 import Synchronization
 import Topology
 import Wire

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
 import Linux
 import Netlink

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import FlowState
 import Gossip
-import Simulation
 import Topology
 import Wire
 

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
 
 /// Bounds of the forwarding engine. Bounds for one port keep it from using up what all need. ``AgentCounters`` counts refusals.
 package enum AgentLimits {

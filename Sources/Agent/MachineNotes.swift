@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Linux
 import Simulation
 import Synchronization

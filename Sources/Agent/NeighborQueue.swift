@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import FlowTables
 import Wire
 
 /// Neighbors that are being queried, and the packets that wait for them. If a neighbor doesn't answer, its packets are simulated again,

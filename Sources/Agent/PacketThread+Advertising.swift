@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import Fabric
 
 /// Router advertisements and multicast queries that bridges send unasked. The first packet thread of a host sends them.
 extension PacketThread {

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import DequeModule
+import Fabric
 import FlowState
+import FlowTables
 import Linux
 import Simulation
 import Synchronization

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import Fabric
 
 /// Packets and bytes by rule. Flows whose packets match the same rules share one entry. Counters of the datapath's
 /// flows are added when they are read, packets that caused an upcall at once.

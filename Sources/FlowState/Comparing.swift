@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Comparison of the tables of two nodes over TLS. It repairs what replication missed. Each node compares with a random other

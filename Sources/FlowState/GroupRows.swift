@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Key of a multicast group member. The value is the membership's lifetime in seconds, 0 for a member that is leaving.

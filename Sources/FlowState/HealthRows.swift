@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Key of a health check's result. Services and ports of outside segments use it, too: their `pool` is the port, and `member`

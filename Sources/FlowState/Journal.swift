@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import SQLite
-import Simulation
 import Wire
 
 /// Database file with rows, from which a restarted node restores its tables. Lookups use only the tables in memory and never

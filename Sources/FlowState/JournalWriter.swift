@@ -3,7 +3,6 @@ import Foundation
 import Gossip
 import Linux
 import SQLite
-import Simulation
 import Synchronization
 import Wire
 

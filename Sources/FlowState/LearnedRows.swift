@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Synchronization
 import Wire
 

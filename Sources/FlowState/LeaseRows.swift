@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Key of an address that a bridge leased to a machine. A released address becomes a lease of client 0 for one second, so that

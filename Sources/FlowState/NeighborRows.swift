@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Key of a neighbor's MAC, learned by ARP or ND at a router's port.

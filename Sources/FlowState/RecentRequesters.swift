@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Gossip
-import Simulation
 import Synchronization
+import Wire
 
 /// Peers that recently requested a connection that this host didn't know. Such a peer drops the connection's packets for a
 /// while before it asks again. If the connection starts here meanwhile, because a client reuses its ports, these peers must

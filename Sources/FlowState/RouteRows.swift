@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Synchronization
+import Topology
 import Wire
 
 /// Key of a route that an uplink's daemon learned. The value has no gateways once the route is withdrawn.

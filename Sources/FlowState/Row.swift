@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Kinds of replicated rows. The raw value names the kind on the wire and in the journal.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 
 /// Limits and lifetimes of flow state on one host. Each table counts what it refuses because of its limit.
 package enum StateLimits {

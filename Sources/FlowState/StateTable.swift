@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Gossip
-import Simulation
 import Synchronization
 import Wire
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Wire
 
 /// Key of a bridge's learned station. The value is the port where it is.

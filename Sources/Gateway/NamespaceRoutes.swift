@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import Topology
 import Wire
 
 /// Routes of a namespace's routing table, updated by the kernel's messages. For each destination, the next hops with the lowest metric are

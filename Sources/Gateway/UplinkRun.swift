@@ -2,7 +2,6 @@
 import Glibc
 import Linux
 import Netlink
-import Simulation
 import Topology
 import Wire
 

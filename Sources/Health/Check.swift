@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Simulation
 import TLS
 import Topology
 import Wire

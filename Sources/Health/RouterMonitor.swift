@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Glibc
 import Linux
 import NIOCore
-import Simulation
 import Synchronization
 import TLS
 import Topology

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import DequeModule
+import FlowTables
 import Simulation
 import Wire
 

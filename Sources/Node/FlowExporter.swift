@@ -4,7 +4,6 @@ import CLinux
 import Founding
 import Glibc
 import Linux
-import Simulation
 import Store
 import Synchronization
 import Topology

@@ -2,6 +2,7 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Fabric
 import FlowState
 // SPDX-License-Identifier: Apache-2.0
 import Founding
@@ -9,7 +10,6 @@ import Gateway
 import Gossip
 import Linux
 import Netlink
-import Simulation
 import Store
 import Synchronization
 import Topology
@@ -120,7 +120,7 @@ final class GatewayService: Sendable {
 
     private func start(_ plan: UplinkPlan, _ node: Node) {
         let path = plan.path
-        let port = Simulation.Tag.port(path)
+        let port = Wire.Tag.port(path)
         do {
             let daemon = try UplinkDaemon(
                 plan, directory: node.configuration.directory.path + "/uplinks",
@@ -168,7 +168,7 @@ final class GatewayService: Sendable {
 
     // MARK: - Routes
 
-    private func report(_ changes: [(prefix: Prefix, route: UplinkRoute)], _ port: Simulation.Tag) {
+    private func report(_ changes: [(prefix: Prefix, route: UplinkRoute)], _ port: Wire.Tag) {
         guard let node else { return }
         for start in stride(from: 0, to: changes.count, by: Self.toldAtOnce) {
             var newEntries = NewLogEntries()
@@ -183,7 +183,7 @@ final class GatewayService: Sendable {
     }
 
     /// The routes of an uplink in the replicated state, whichever host reported them. Withdrawn routes are left out.
-    private func known(_ port: Simulation.Tag) -> [Prefix: UplinkRoute] {
+    private func known(_ port: Wire.Tag) -> [Prefix: UplinkRoute] {
         guard let node else { return [:] }
         return Dictionary(
             node.agent.state.allRoutes.lazy.filter { $0.key.port == port && !$0.route.gateways.isEmpty }
@@ -192,7 +192,7 @@ final class GatewayService: Sendable {
     }
 
     private func withdraw(_ path: PortPath) {
-        let port = Simulation.Tag.port(path)
+        let port = Wire.Tag.port(path)
         let all = known(port)
         if !all.isEmpty { report(all.map { ($0.key, .withdrawn) }, port) }
     }

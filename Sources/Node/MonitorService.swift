@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
 import Health
 import Linux
-import Simulation
 import Store
 import Synchronization
 import Topology
@@ -126,7 +127,7 @@ final class MonitorService: Sendable {
     private func note(_ target: RouterMonitor.Target, _ health: MemberHealth, isNews: Bool, _ router: DevicePath) {
         var newEntries = NewLogEntries()
         let now = monotonicNanoseconds()
-        let pool = Simulation.Tag.balance(target.pool, router: router)
+        let pool = Wire.Tag.balance(target.pool, router: router)
         _ = node.agent.state.note(health, of: target.member.identity, pool: pool, now: now, newEntries: &newEntries)
         // Send a change to all peers at once: every host selects members for new connections by it.
         node.flowState.replication.replicate(newEntries, first: isNews ? node.flowState.peers : [], now: now)

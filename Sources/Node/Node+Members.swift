@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Fabric
 import FlowState
-import Simulation
 import Store
 import Topology
 import Wire

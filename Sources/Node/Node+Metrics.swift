@@ -2,7 +2,9 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 // SPDX-License-Identifier: Apache-2.0
 import Founding
 import Gossip
@@ -186,7 +188,7 @@ extension Node {
         var counts: [MetricsText.Sample] = []
         var refused: [MetricsText.Sample] = []
         for name in topology.tenants {
-            let tag = Simulation.Tag.tenant(name)
+            let tag = Wire.Tag.tenant(name)
             for (kind, known) in [("connection", own), ("translation", translated)] {
                 counts.append(.init(known.counts[tag] ?? 0, ("tenant", name), ("kind", kind)))
                 refused.append(.init(known.refused[tag] ?? 0, ("tenant", name), ("kind", kind)))

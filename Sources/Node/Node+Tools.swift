@@ -2,7 +2,9 @@
 import API
 import Agent
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 import Glibc
 import Gossip
 import Linux
@@ -98,7 +100,7 @@ extension Node {
 
     private func connections(_ text: String?) -> StateAnswer {
         let topology = agent.topology
-        var names: [Simulation.Tag: String] = [:]
+        var names: [Wire.Tag: String] = [:]
         for path in topology.bridges.keys { names[.bridge(path)] = path.description }
         for path in topology.routers.keys { names[.router(path)] = path.description }
         let zones = names
@@ -140,7 +142,7 @@ extension Node {
         }
         answer.ports = pools.sorted { ($0.router, $0.address) < ($1.router, $1.address) }
         let ports = Dictionary(
-            topology.ports.keys.map { (Simulation.Tag.port($0), $0.description) },
+            topology.ports.keys.map { (Wire.Tag.port($0), $0.description) },
             uniquingKeysWith: { first, _ in first })
         let given = agent.state.givenAddresses.filter { $0.lease.seconds > 1 }
             .sorted { ($0.bridge.bits, $0.address) < ($1.bridge.bits, $1.address) }
@@ -167,7 +169,7 @@ extension Node {
             .prefix(Node.listedConnections).map(\.self)
         let (own, translated) = agent.state.countsByTenant
         answer.tenants = topology.tenants.compactMap { name in
-            let tag = Simulation.Tag.tenant(name)
+            let tag = Wire.Tag.tenant(name)
             let tenant = StateAnswer.Tenant(
                 name: name, connections: own.counts[tag] ?? 0, connectionsRefused: own.refused[tag] ?? 0,
                 translations: translated.counts[tag] ?? 0, translationsRefused: translated.refused[tag] ?? 0)

@@ -3,7 +3,6 @@ import API
 import Agent
 import Foundation
 import Linux
-import Simulation
 import Topology
 import Wire
 

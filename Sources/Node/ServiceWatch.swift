@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
 import HashTreeCollections
 import Linux
 import Netlink
-import Simulation
 import Store
 import Synchronization
 import Topology
+import Wire
 
 /// Reports to all hosts whether the service ports and segment ports of this host work: their interfaces exist, are up and have a
 /// carrier. The other hosts detect by themselves when a whole host fails.
@@ -122,7 +124,7 @@ final class ServiceWatch: Sendable {
     private func isReady(_ path: PortPath, _ node: Node, _ readiness: inout SegmentReadiness) -> Bool {
         let isDown =
             node.agent.topology.ports.shared.contains(path)
-            && node.agent.state.health(of: Simulation.Tag.serviceMember, pool: .port(path))?.isUp == false
+            && node.agent.state.health(of: Wire.Tag.serviceMember, pool: .port(path))?.isUp == false
         return readiness.isReady(
             path, isDown: isDown, isCarried: node.agent.isCarried(segmentOf: path), now: monotonicNanoseconds())
     }
@@ -134,8 +136,8 @@ final class ServiceWatch: Sendable {
     }
 
     private func note(_ path: PortPath, isUp: Bool, _ node: Node, _ reports: inout HealthReports) {
-        let port = Simulation.Tag.port(path)
-        let known = node.agent.state.health(of: Simulation.Tag.serviceMember, pool: port)
+        let port = Wire.Tag.port(path)
+        let known = node.agent.state.health(of: Wire.Tag.serviceMember, pool: port)
         let now = monotonicNanoseconds()
         guard let reason = reports.take(path, isUp: isUp, wasUp: known?.isUp, now: now) else { return }
         let isNews = reason == .change
@@ -143,7 +145,7 @@ final class ServiceWatch: Sendable {
         let since = isNews ? wallMilliseconds() : known?.since ?? wallMilliseconds()
         let health = MemberHealth(isUp: isUp, isUp ? .answered : .down, since: since)
         _ = node.agent.state.note(
-            health, of: Simulation.Tag.serviceMember, pool: port, now: now, newEntries: &entries)
+            health, of: Wire.Tag.serviceMember, pool: port, now: now, newEntries: &entries)
         // Send a change to all peers at once, so that they update their flows before more packets are lost.
         node.flowState.replication.replicate(entries, first: isNews ? node.flowState.peers : [], now: now)
         guard isNews else { return }

@@ -1,11 +1,12 @@
 import Agent
 import Consensus
 import FlowState
+import FlowTables
+import Simulation
 // SPDX-License-Identifier: Apache-2.0
 import Founding
 import Gossip
 import Linux
-import Simulation
 import Store
 import Synchronization
 import TLS
@@ -262,7 +263,7 @@ final class StateService: Sendable {
     }
 
     private func take(_ rows: [UInt8]) {
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try? node.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
         if !news.isEmpty { node.agent.stateChanged(news) }
     }

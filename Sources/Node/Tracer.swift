@@ -2,6 +2,7 @@
 import API
 import Agent
 import Datapath
+import Fabric
 import Simulation
 import Topology
 import Wire

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -15,7 +17,7 @@ extension Simulator {
         let source = key.etherSource
         if source.isGroup || source == .zero { return drop(.badSource, at: index) }
         guard let vlan = classify(port, bridge) else { return drop(.vlanNotAllowed, at: index) }
-        let place = FilterPlace(inPort: index, outPort: -1, device: bridge.tag)
+        let place = FilterContext(inPort: index, outPort: -1, device: bridge.tag)
         guard passes(bridge.inbound, place, at: index, packet) else { return }
 
         learn(source, vlan, index, port, bridge)
@@ -87,7 +89,7 @@ extension Simulator {
             out = carrier
         }
         guard setTag(for: fabric.ports[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
-        let way = FilterPlace(inPort: index, outPort: out, device: bridge.tag)
+        let way = FilterContext(inPort: index, outPort: out, device: bridge.tag)
         guard passes(bridge.outbound, way, at: index, packet) else { return }
         leave(out, from: index, packet)
     }
@@ -236,7 +238,7 @@ extension Simulator {
             }
             if port.isInSegment, shareSegment(out, ingress) || !carries(out, port) { continue }
             guard setTag(for: port, vlan) else { continue }
-            let place = FilterPlace(inPort: ingress, outPort: out, device: bridge.tag)
+            let place = FilterContext(inPort: ingress, outPort: out, device: bridge.tag)
             if passes(bridge.outbound, place, at: out, packet) { leave(out, from: ingress, packet) }
             (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
             portsEntered = entered

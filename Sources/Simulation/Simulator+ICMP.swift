@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Wire
 
 /// Packets that routers send themselves: errors (RFC 792, 1812 section 4.3, 4443) and replies at their own addresses.
@@ -77,7 +78,7 @@ extension Simulator {
     /// Notifies the sender that a rule rejected its packet: with a reset for TCP, otherwise with "administratively prohibited".
     ///
     /// - Parameter index: the port where the packet was dropped.
-    mutating func reject(at index: Int32, _ place: FilterPlace, _ packet: borrowing SimulatedPacket) {
+    mutating func reject(at index: Int32, _ place: FilterContext, _ packet: borrowing SimulatedPacket) {
         verdict.isCacheable = false
         guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return }
         let isRouter = fabric.ports[Int(index)].isRouter && index == place.inPort

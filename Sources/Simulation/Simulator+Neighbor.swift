@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -58,7 +60,7 @@ extension Simulator {
 
     /// Answers an ARP request for the address of a bridge's own service, if no port has that address.
     private mutating func answerForServer(_ target: IPv4Address, _ index: Int32, _ device: Int32) -> Bool {
-        guard key.ipSource.high != 0, let mac = fabric.tables.bridgeServices[device]?.answered[IPAddress(target)] else {
+        guard key.ipSource.high != 0, let mac = fabric.tables.responders[device]?.answered[IPAddress(target)] else {
             return false
         }
         answer(
@@ -85,7 +87,7 @@ extension Simulator {
         let target = key.ndTarget
         guard let found = fabric.neighbor(bridge: device, vlan: vlan, address: IPAddress(target)) else {
             guard vlan == 0, !source.isUnspecified,
-                let mac = fabric.tables.bridgeServices[device]?.answered[IPAddress(target)]
+                let mac = fabric.tables.responders[device]?.answered[IPAddress(target)]
             else { return false }
             answer(
                 Frame.neighborAdvertisement(

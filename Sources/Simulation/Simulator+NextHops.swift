@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Wire
 
 /// Sends replies by the next hop that their request came from, if several routes of equal cost lead back. Firewalls and

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Topology
 import Wire
 
@@ -115,7 +116,7 @@ extension Simulator {
         _ destination: IPAddress, root: Int32, _ index: Int32, _ port: PortRecord, _ router: RouterRecord,
         _ packet: borrowing SimulatedPacket
     ) {
-        let place = FilterPlace(inPort: index, outPort: -1, device: router.tag)
+        let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
         translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }
         let destination = router.translation < 0 ? destination : key.ipDestination
@@ -219,7 +220,7 @@ extension Simulator {
                     + ", port \(fabric.portPaths[Int(route.port)]), ttl \(ttl) -> \(ttl - 1)")
         }
         let router = fabric.routers[Int(port.device)]
-        let place = FilterPlace(inPort: index, outPort: route.port, device: router.tag)
+        let place = FilterContext(inPort: index, outPort: route.port, device: router.tag)
         guard isCheck(from: port) || passes(router.outbound, place, at: index, packet) else { return }
         if router.translation >= 0 {
             guard translateSource(place, toward: next, packet) else { return }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -288,8 +290,8 @@ package struct Simulator: ~Copyable {
             guard passesGuard(port, at: index, packet) else { return }
         }
         if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
-        if !fabric.tables.bridgeServices.isEmpty, !port.isRouter, index == ingressPort,
-            answerService(index, port, packet)
+        if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
+            respond(index, port, packet)
         {
             return
         }
@@ -303,7 +305,7 @@ package struct Simulator: ~Copyable {
     mutating func enterBehindServices(
         _ index: Int32, _ port: PortRecord, _ device: Tag, _ packet: borrowing SimulatedPacket
     ) {
-        let place = FilterPlace(inPort: index, outPort: -1, device: device)
+        let place = FilterContext(inPort: index, outPort: -1, device: device)
         if port.sentChain >= 0 {
             guard passes(port.sentChain, place, at: index, packet) else { return }
         }
@@ -331,11 +333,11 @@ package struct Simulator: ~Copyable {
         }
         if port.outbound >= 0, !isFromBridge {
             let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
-            let place = FilterPlace(inPort: from, outPort: index, device: device)
+            let place = FilterContext(inPort: from, outPort: index, device: device)
             guard passes(port.outbound, place, at: index, packet) else { return }
         }
         if port.receivedChain >= 0, !isFromBridge {
-            let place = FilterPlace(inPort: from, outPort: index, device: fabric.bridges[Int(port.device)].tag)
+            let place = FilterContext(inPort: from, outPort: index, device: fabric.bridges[Int(port.device)].tag)
             noteGroups(port)
             guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
         }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -149,92 +151,6 @@ extension Array {
     }
 }
 
-/// State that was looked up and isn't known on this host.
-package enum MissedState: Sendable, Hashable {
-    case connection(ConnectionTuple, zone: Tag)
-    /// A translated connection, in a router's zone.
-    case translation(ConnectionTuple, zone: Tag)
-    /// The first fragment of a packet, which later fragments depend on.
-    case fragment(FragmentName, zone: Tag)
-
-    /// The tag of verdicts that change once the state is known.
-    package var tag: Tag {
-        switch self {
-        case .connection(let tuple, let zone): .connection(tuple, zone: zone)
-        case .translation(let tuple, let zone): .translation(tuple, zone: zone)
-        case .fragment(let name, let zone): .fragment(name, zone: zone)
-        }
-    }
-}
-
-/// A rule of a compiled rule list, in one ``Fabric``.
-package struct RuleReference: Sendable, Hashable {
-    var chain: Int32
-    /// Position of the rule in the list.
-    var rule: Int32
-}
-
-/// A rule and its list as users know them.
-package struct RuleName: Sendable, Hashable {
-    /// The list, as in `chain acme/web`, `nat acme/edge` or `group acme/web`.
-    package var list: String
-    package var rule: String
-    package var text: String
-}
-
-/// State that a packet taught or confirmed.
-package enum Learned: Sendable, Hashable {
-    /// A station's MAC was seen at a port of a bridge.
-    case mac(MACAddress, vlan: UInt16, bridge: Tag, port: Tag)
-    /// The MAC of a router port's neighbor was learned.
-    case neighbor(IPAddress, mac: MACAddress, port: Tag)
-    /// A packet of a connection was forwarded in a zone. The flags are its TCP flags, or those of all packets since the last
-    /// report.
-    case connection(ConnectionTuple, zone: Tag, flags: UInt16)
-    /// A packet of a translated connection was forwarded by a router.
-    case translation(TranslationUse, flags: UInt16)
-    /// A bridge leased an address to a machine at a port, or the lease was released.
-    case lease(IPAddress, bridge: Tag, port: Tag, Lease)
-    /// A machine at a port joined a multicast group for this many seconds, unless it repeats that; 0: it left.
-    case member(GroupMember, seconds: UInt32)
-    /// The first fragment of a packet. It identifies the connection of later fragments.
-    case fragment(FragmentName, zone: Tag, tuple: ConnectionTuple)
-
-    /// Whether it belongs to a connection. Only packets begin connections and keep them alive; flows that are decided again
-    /// don't.
-    package var isOfConnection: Bool {
-        switch self {
-        case .connection, .translation, .fragment: true
-        case .mac, .neighbor, .lease, .member: false
-        }
-    }
-
-    /// The tags of verdicts that this may change.
-    package var tags: [Tag] {
-        switch self {
-        case .translation(let use, _):
-            [.translation(use.original, zone: use.zone), .translation(use.reply, zone: use.zone)]
-                + (use.isFirstDirect ? [.direct(use.original.destination, zone: use.zone)] : [])
-        // Later fragments are recognized by the pair of addresses alone.
-        case .connection(let tuple, let zone, _): [tag, .connection(tuple.pair, zone: zone)]
-        default: [tag]
-        }
-    }
-
-    /// The first of ``tags``.
-    package var tag: Tag {
-        switch self {
-        case .mac(let mac, let vlan, let bridge, _): .mac(mac, vlan: vlan, bridge: bridge)
-        case .neighbor(let address, _, let port): .neighbor(address, port: port)
-        case .connection(let tuple, let zone, _): .connection(tuple, zone: zone)
-        case .translation(let use, _): .translation(use.isReturn ? use.reply : use.original, zone: use.zone)
-        case .fragment(let name, let zone, _): .fragment(name, zone: zone)
-        case .lease(let address, let bridge, _, _): .lease(address, bridge: bridge)
-        case .member(let member, _): member.tag
-        }
-    }
-}
-
 /// An ARP or ND request for a neighbor of a router port.
 package struct NeighborQuery: Sendable, Hashable {
     /// The router port that sends the request.
@@ -264,98 +180,6 @@ package struct GeneratedPacket: Sendable, Equatable {
     package var answers: [ConnectionUse] = []
     /// Whether a bridge itself sends it to a machine. Filters of the machine's port don't apply.
     package var isFromBridge = false
-}
-
-/// The reason why a packet is dropped.
-package enum DropReason: String, Sendable, CaseIterable {
-    case portDisabled = "port disabled"
-    case bridgeDisabled = "bridge disabled"
-    case routerDisabled = "router disabled"
-    /// A port on the path has neither interface nor peer.
-    case unplugged = "port not attached"
-    /// This host and the port's host share no tunnel zone.
-    case noTunnel = "no tunnel to the port's host"
-    /// The Ethernet source is a group address or zero.
-    case badSource = "source MAC not of one station"
-    /// The port doesn't carry the frame's VLAN.
-    case vlanNotAllowed = "VLAN not allowed on port"
-    /// The destination is behind the port that the frame came from.
-    case sameSegment = "destination on the port it came from"
-    /// Another port of the Ethernet segment is active.
-    case standby = "another port of its segment carries"
-    /// A frame of this network came back from the network outside.
-    case reflected = "a frame of our own that came back from outside"
-    /// No port of the destination's Ethernet segment works.
-    case noCarrier = "no port of its segment works"
-    /// A flood found no other port.
-    case nobodyElse = "no other port in the network"
-    case nobodyJoined = "nobody joined the group"
-    case notForRouter = "not the router's MAC"
-    /// Routers accept only IPv4, IPv6 and ARP.
-    case notIP = "not IP"
-    /// The IP header is malformed or truncated.
-    case malformed = "malformed IP header"
-    /// A source address that packets must not have (RFC 1812 section 5.3.7, RFC 4291 section 2.5).
-    case martian = "impossible source address"
-    /// A destination address that packets must not have (RFC 1812 section 5.3.7, RFC 4291 section 2.5).
-    case martianDestination = "impossible destination address"
-    /// Routers don't forward multicast and broadcast.
-    case multicast = "multicast not routed"
-    /// Routers don't forward link-local addresses (RFC 3927, 4007).
-    case linkLocal = "link-local not routed"
-    /// The destination is the broadcast address of a network (RFC 2644).
-    case directedBroadcast = "directed broadcast"
-    case noRoute = "no route"
-    case blackhole = "blackhole route"
-    case rejected = "reject route"
-    case ttlExceeded = "TTL exceeded"
-    /// The neighbor doesn't answer ARP or ND requests.
-    case neighborUnreachable = "neighbor unreachable"
-    /// The packet exceeds the path MTU and must not be fragmented.
-    case tooBig = "larger than the path MTU"
-    /// No port and no bridge has the tunnel key.
-    case unknownKey = "unknown tunnel key"
-    /// The port that the tunnel key names is bound to another host.
-    case notHere = "port not on this host"
-    case filtered = "dropped by a rule"
-    /// Dropped by a rule that also notifies the sender.
-    case filterRejected = "rejected by a rule"
-    /// A machine in a security group sent from a MAC that isn't its port's.
-    case spoofedMAC = "source MAC not the port's"
-    /// A machine in a security group sent from an address that isn't its port's.
-    case spoofedAddress = "source address not the port's"
-    /// A machine in a security group acts as a DHCP server or router.
-    case rogueServer = "machine plays DHCP server or router"
-    /// No member of the virtual address's pool accepts connections.
-    case noMember = "no member of the pool takes connections"
-    /// The server of a TCP connection was removed from its pool or rule.
-    case serverRemoved = "the connection's server was removed"
-    /// The bridge has no free address for the machine, or leases none.
-    case noLease = "no address to give"
-    /// No source port is left for the translation, or this host has no block of ports yet.
-    case portsExhausted = "no port left to translate to"
-    /// This host has just started. Other hosts may know the packet's connection or lease.
-    case notCaughtUp = "connection unknown to a host that has just started"
-    /// Translation works only for protocols with ports and for ICMP queries. Connections of others can't be distinguished.
-    case notTranslatable = "protocol has no ports to translate"
-    /// A packet that can't begin a connection, such as a reset or a reply, belongs to no translated connection.
-    case noTranslation = "part of no translated connection"
-    /// The packet's first fragment hasn't been seen.
-    case fragmentUnknown = "fragment before its first"
-    /// The table of connections or leases is full.
-    case noRoom = "no room for another connection"
-    /// A service that the packet has to pass is down.
-    case serviceDown = "service down"
-    /// The packet has a VLAN tag already, so it can't carry a service's tag.
-    case serviceTag = "has a VLAN tag on its way to a service"
-    /// Several ports share the service, and the packet could belong to any of them when it returns.
-    case serviceShared = "can't be told apart behind a service that ports share"
-    /// The packet returned from a service, but belongs to no redirected traffic.
-    case serviceUnknown = "of no traffic that goes through the service"
-    /// The packet entered more ports than ``SimulationLimits`` allow, which means a loop.
-    case loop = "too many devices: a loop"
-    /// The router or bridge processed the packet itself.
-    case consumed = "consumed"
 }
 
 /// One step of a simulation, for users to read.

@@ -7,6 +7,7 @@ import Topology
 import Wire
 
 @testable import Agent
+@testable import Fabric
 @testable import Simulation
 
 /// Which way packets take to a host that several lead to.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import Fabric
+import FlowTables
 import TestSupport
 import Testing
 import Topology

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
-import Simulation
+import FlowTables
 
 extension StateTable {
     /// Learns on a host that has nobody to tell.

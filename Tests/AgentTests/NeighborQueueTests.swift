@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import FlowTables
 import Testing
 import Wire
 
 @testable import Agent
 
 @Suite struct NeighborQueueTests {
-    private let port = Simulation.Tag(bits: 9)
+    private let port = Wire.Tag(bits: 9)
     private func query(_ number: UInt32) -> NeighborQueue.Query {
         .init(address: IPAddress(IPv4Address(bits: number)), port: port)
     }
     private let parked = NeighborQueue.Parked(
-        packet: OwnedPacket(bytes: [1]), origin: .ingress(Simulation.Tag(bits: 1)))
+        packet: OwnedPacket(bytes: [1]), origin: .ingress(Wire.Tag(bits: 1)))
 
     @Test func `a packet waits until its neighbor is known`() {
         var queue = NeighborQueue()
@@ -69,7 +69,7 @@ import Wire
         var queue = NeighborQueue()
         let watched = (0..<10_000 as Range<UInt32>).count { queue.watch(query($0), now: 0) }
         #expect(watched == AgentLimits.queriesPerPort)
-        let other = NeighborQueue.Query(address: query(1).address, port: Simulation.Tag(bits: 10))
+        let other = NeighborQueue.Query(address: query(1).address, port: Wire.Tag(bits: 10))
         let answer5 = queue.park(parked, for: other, now: 0)
         #expect(answer5)
         #expect(queue.queryCount == AgentLimits.queriesPerPort + 1)

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import FlowState
+import FlowTables
 import Glibc
 import Gossip
 import Linux
@@ -385,10 +387,10 @@ import Wire
             """
         let scene = Scene(try draw(drawing), isReplicated: true)
         let standing = scene.datapath.installed.count
-        let bridge = Simulation.Tag.bridge(DevicePath(tenant: "t", name: "a"))
+        let bridge = Wire.Tag.bridge(DevicePath(tenant: "t", name: "a"))
         let (one, two) = (
-            Simulation.Tag.port(PortPath(device: DevicePath(tenant: "t", name: "a"), name: "one")),
-            Simulation.Tag.port(PortPath(device: DevicePath(tenant: "t", name: "a"), name: "two"))
+            Wire.Tag.port(PortPath(device: DevicePath(tenant: "t", name: "a"), name: "one")),
+            Wire.Tag.port(PortPath(device: DevicePath(tenant: "t", name: "a"), name: "two"))
         )
         let frame = Frame.ethernet(
             from: stranger, to: MACAddress(bits: 0x0e00_0000_0102), type: 0x0900,

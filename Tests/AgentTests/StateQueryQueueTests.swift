@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import Testing
 import Wire
 
@@ -7,13 +7,13 @@ import Wire
 @testable import Datapath
 
 @Suite struct StateQueryQueueTests {
-    private let port = Simulation.Tag(bits: 1)
+    private let port = Wire.Tag(bits: 1)
 
     private func missed(_ number: UInt16) -> MissedState {
         .connection(
             ConnectionTuple(
                 source: IPAddress(IPv4Address(bits: 1)), destination: IPAddress(IPv4Address(bits: 2)),
-                sourcePort: number, destinationPort: 80, ipProtocol: IPProtocol.tcp), zone: Simulation.Tag(bits: 9))
+                sourcePort: number, destinationPort: 80, ipProtocol: IPProtocol.tcp), zone: Wire.Tag(bits: 9))
     }
 
     private func packet(_ number: UInt16, until: UInt64) -> StateQueryQueue.HeldPacket {
@@ -26,7 +26,7 @@ import Wire
         queue.hold(packet(1, until: 100))
         queue.hold(packet(2, until: 50))
         #expect(queue.due == 50)
-        #expect(queue.take([Simulation.Tag(bits: 77)]).isEmpty)
+        #expect(queue.take([Wire.Tag(bits: 77)]).isEmpty)
         #expect(queue.take([missed(1).tag]).count == 1)
         #expect(queue.takeDue(now: 49).isEmpty)
         #expect(queue.takeDue(now: 50).count == 1)
@@ -58,7 +58,7 @@ import Wire
             queue.hold(packet(number, until: 10))
         }
         #expect(!queue.admits([missed(999)], at: port, now: 1))
-        #expect(queue.admits([missed(999)], at: Simulation.Tag(bits: 2), now: 1))
-        #expect(!queue.admits([], at: Simulation.Tag(bits: 2), now: 1))
+        #expect(queue.admits([missed(999)], at: Wire.Tag(bits: 2), now: 1))
+        #expect(!queue.admits([], at: Wire.Tag(bits: 2), now: 1))
     }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
-import Simulation
+import FlowTables
 import Synchronization
 import TestSupport
 import Testing
@@ -25,7 +25,7 @@ import Wire
         var reply = original.reversed
         (reply.destination, reply.destinationPort) = (IPAddress(IPv4Address(bits: 0x0a00_0009)), port)
         return TranslationUse(
-            zone: Simulation.Tag(bits: 9), original: original, reply: reply, isNew: false, isReturn: false)
+            zone: Wire.Tag(bits: 9), original: original, reply: reply, isNew: false, isReturn: false)
     }
 
     @Test func `two packets that were to have one port: the first has it, the other is told so`() {
@@ -38,15 +38,15 @@ import Wire
         // What nobody uses any more is anybody's.
         let late = 100 * UInt64(1_000_000_000)
         #expect(state.learn(.translation(use(4000, from: 3), flags: 2), now: late) == .news)
-        #expect(state.translation(use(4000, from: 1).original, zone: Simulation.Tag(bits: 9)) == nil)
-        #expect(state.translation(use(4000, from: 3).reply, zone: Simulation.Tag(bits: 9))?.side == .reply)
+        #expect(state.translation(use(4000, from: 1).original, zone: Wire.Tag(bits: 9)) == nil)
+        #expect(state.translation(use(4000, from: 3).reply, zone: Wire.Tag(bits: 9))?.side == .reply)
     }
 
     @Test func `ports are wanted once, used by halves before more are, and idle ones go back`() {
         let calls = Mutex(0)
         let state = StateTable { calls.withLock { $0 += 1 } }
         let key = TranslationPorts.Key(
-            zone: Simulation.Tag(bits: 9), address: IPAddress(IPv4Address(bits: 0x0a00_0009)))
+            zone: Wire.Tag(bits: 9), address: IPAddress(IPv4Address(bits: 0x0a00_0009)))
         func request(_ source: UInt16) -> SourceRequest {
             SourceRequest(
                 zone: key.zone, tuple: use(0, from: source).original, first: key.address, count: 1,
@@ -93,20 +93,20 @@ import Wire
 
     @Test func `news is told once, believed for its time, and its end names who depended on it`() {
         let state = StateTable()
-        let learned = Learned.mac(mac, vlan: 0, bridge: Simulation.Tag(bits: 1), port: Simulation.Tag(bits: 2))
+        let learned = Learned.mac(mac, vlan: 0, bridge: Wire.Tag(bits: 1), port: Wire.Tag(bits: 2))
         #expect(state.learn(learned, now: 0) == .news)
         #expect(state.learn(learned, now: 10) == .known)
-        let moved = Learned.mac(mac, vlan: 0, bridge: Simulation.Tag(bits: 1), port: Simulation.Tag(bits: 3))
+        let moved = Learned.mac(mac, vlan: 0, bridge: Wire.Tag(bits: 1), port: Wire.Tag(bits: 3))
         #expect(state.learn(moved, now: 20) == .news)
-        #expect(state.port(of: mac, vlan: 0, bridge: Simulation.Tag(bits: 1)) == Simulation.Tag(bits: 3))
+        #expect(state.port(of: mac, vlan: 0, bridge: Wire.Tag(bits: 1)) == Wire.Tag(bits: 3))
         #expect(state.expire(now: 19 + StateLimits.macLifetimeNanoseconds).isEmpty)
         #expect(state.expire(now: 20 + StateLimits.macLifetimeNanoseconds) == [moved.tag])
-        #expect(state.port(of: mac, vlan: 0, bridge: Simulation.Tag(bits: 1)) == nil)
+        #expect(state.port(of: mac, vlan: 0, bridge: Wire.Tag(bits: 1)) == nil)
     }
 
     @Test func `what is confirmed lives on, and hosts that missed it hear it again`() {
         let state = StateTable()
-        let neighbor = Learned.neighbor(IPAddress(IPv4Address(bits: 9)), mac: mac, port: Simulation.Tag(bits: 2))
+        let neighbor = Learned.neighbor(IPAddress(IPv4Address(bits: 9)), mac: mac, port: Wire.Tag(bits: 2))
         #expect(state.learn(neighbor, now: 0) == .news)
         let later = StateLimits.neighborLifetimeNanoseconds - StateLimits.confirmNanoseconds
         #expect(state.expiring(now: later - 1).isEmpty)
@@ -122,8 +122,8 @@ import Wire
         func learn(_ number: Int, port: UInt64, now: UInt64 = 0) -> LearnOutcome {
             state.learn(
                 .mac(
-                    MACAddress(bits: UInt64(number)), vlan: 0, bridge: Simulation.Tag(bits: 1),
-                    port: Simulation.Tag(bits: port)), now: now)
+                    MACAddress(bits: UInt64(number)), vlan: 0, bridge: Wire.Tag(bits: 1),
+                    port: Wire.Tag(bits: port)), now: now)
         }
         for number in 0..<StateLimits.learnedPerPort + 100 { _ = learn(number, port: 2) }
         #expect(state.count == StateLimits.learnedPerPort)
@@ -140,7 +140,7 @@ import Wire
 
     @Test func `a scan for neighbors that are not there leaves room for those that are`() {
         let state = StateTable()
-        let port = Simulation.Tag(bits: 2)
+        let port = Wire.Tag(bits: 2)
         func ip(_ number: Int) -> IPAddress { IPAddress(IPv4Address(bits: UInt32(number))) }
         for number in 0..<StateLimits.unreachableEntries + 10 { state.markUnreachable(ip(number), port: port, now: 0) }
         #expect(state.count == StateLimits.unreachableEntries)

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Foundation
 import Linux
-import Simulation
 import Synchronization
 import Testing
 import Wire
 
-private let zone = Simulation.Tag(bits: 0x77)
-private let pool = Simulation.Tag(bits: 0x1234)
+private let zone = Wire.Tag(bits: 0x77)
+private let pool = Wire.Tag(bits: 0x1234)
 private let second: UInt64 = 1_000_000_000
 
 private func address(_ text: String) -> IPAddress { IPAddress(text) ?? IPAddress(high: 0, low: 0, family: .ipv4) }

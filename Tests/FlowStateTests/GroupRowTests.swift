@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Gossip
-import Simulation
 import Synchronization
 import Testing
 import Wire
 
-private let bridge = Simulation.Tag(bits: 0x1234)
+private let bridge = Wire.Tag(bits: 0x1234)
 private let second: UInt64 = 1_000_000_000
 
 /// Who joined multicast groups, as hosts tell each other.
@@ -14,7 +14,7 @@ private let second: UInt64 = 1_000_000_000
     private let group = IPAddress(IPv4Address(bits: 0xef01_0101))
 
     private func member(_ port: UInt64) -> GroupMember {
-        GroupMember(group: group, .ipv4, vlan: 0, bridge: bridge, port: Simulation.Tag(bits: port))
+        GroupMember(group: group, .ipv4, vlan: 0, bridge: bridge, port: Wire.Tag(bits: port))
     }
 
     private func learn(_ hosts: Hosts, _ host: Int, _ port: UInt64, _ seconds: UInt32) {
@@ -28,7 +28,7 @@ private let second: UInt64 = 1_000_000_000
         hosts.hosts.map { Set($0.table.members(of: group, vlan: 0, bridge: bridge).map(\.port.bits)) }
     }
 
-    private func pass(_ hosts: Hosts, _ seconds: UInt64) -> Set<Simulation.Tag> {
+    private func pass(_ hosts: Hosts, _ seconds: UInt64) -> Set<Wire.Tag> {
         hosts.clock.withLock { $0 += seconds * second }
         hosts.run(for: 10_000_000)
         return hosts.hosts.reduce(into: []) { $0.formUnion($1.table.expire(now: hosts.now)) }
@@ -80,7 +80,7 @@ private let second: UInt64 = 1_000_000_000
         for number in 0..<1000 {
             let member = GroupMember(
                 group: IPAddress(IPv4Address(bits: 0xef01_0000 | UInt32(number))), .ipv4, vlan: 0, bridge: bridge,
-                port: Simulation.Tag(bits: 7))
+                port: Wire.Tag(bits: 7))
             let outcome = hosts.hosts[0].table.learn(
                 .member(member, seconds: GroupTimes.membership), now: hosts.now, newEntries: &newEntries)
             if outcome == .refused { refused += 1 }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Foundation
 import Linux
-import Simulation
 import Synchronization
 import Testing
 import Wire
 
-private let pool = Simulation.Tag(bits: 0x1234)
+private let pool = Wire.Tag(bits: 0x1234)
 private let second: UInt64 = 1_000_000_000
 
 /// What checks of members came to, as hosts tell each other.

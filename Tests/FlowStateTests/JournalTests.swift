@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Foundation
 import Gossip
 import Linux
 import SQLite
-import Simulation
 import Synchronization
 import Testing
 import Wire
 
 @testable import FlowState
 
-private let zone = Simulation.Tag(bits: 0x77)
+private let zone = Wire.Tag(bits: 0x77)
 
 private func tcp(_ number: Int) -> ConnectionTuple {
     ConnectionTuple(
@@ -56,7 +56,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         // And some that another host told.
         let other = table()
         for number in 500..<600 { connect(other, number) }
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try first.merge(other.allRows(now: monotonicNanoseconds()), now: monotonicNanoseconds(), &news)
         var newEntries = NewLogEntries()
         _ = first.learn(

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Foundation
 import Linux
-import Simulation
 import Synchronization
 import Testing
 import Wire
 
-private let bridge = Simulation.Tag(bits: 0x1234)
-private let port = Simulation.Tag(bits: 0x77)
+private let bridge = Wire.Tag(bits: 0x1234)
+private let port = Wire.Tag(bits: 0x77)
 private let second: UInt64 = 1_000_000_000
 
 private func address(_ number: UInt32) -> IPAddress { IPAddress(IPv4Address(bits: 0x0a01_0000 + number)) }
 
-private func lease(_ number: UInt32, _ client: UInt64, _ seconds: UInt32 = 120, at port: Simulation.Tag = port)
+private func lease(_ number: UInt32, _ client: UInt64, _ seconds: UInt32 = 120, at port: Wire.Tag = port)
     -> Learned
 {
     .lease(address(number), bridge: bridge, port: port, Lease(client: client, seconds: seconds))
@@ -52,8 +52,8 @@ private func lease(_ number: UInt32, _ client: UInt64, _ seconds: UInt32 = 120, 
     @Test func `what was leased at a port is found by it, until that ends or goes to another`() throws {
         let hosts = Hosts(2)
         hosts.run(for: 20_000_000)
-        let other = Simulation.Tag(bits: 0x78)
-        func found(_ place: Simulation.Tag) -> [IPAddress?] {
+        let other = Wire.Tag(bits: 0x78)
+        func found(_ place: Wire.Tag) -> [IPAddress?] {
             hosts.hosts.map { $0.table.leasedAddress(at: place, family: .ipv4) }
         }
         hosts.learn(0, lease(1, 5))
@@ -75,14 +75,14 @@ private func lease(_ number: UInt32, _ client: UInt64, _ seconds: UInt32 = 120, 
 
     @Test func `one port does not take all, and others get theirs`() {
         let table = StateTable()
-        func learn(_ number: UInt32, _ port: Simulation.Tag) -> LearnOutcome {
+        func learn(_ number: UInt32, _ port: Wire.Tag) -> LearnOutcome {
             var newEntries = NewLogEntries()
             return table.learn(lease(number, UInt64(number) + 1, at: port), now: 1, newEntries: &newEntries)
         }
         let most = UInt32(StateLimits.leasesPerPort)
         for number in 0..<most { #expect(learn(number, port) == .news) }
         #expect(learn(most, port) == .refused)
-        #expect(learn(most, Simulation.Tag(bits: 9)) == .news)
+        #expect(learn(most, Wire.Tag(bits: 9)) == .news)
     }
 
     @Test func `leases are known again after a restart, and listed`() throws {

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Gossip
-import Simulation
 import Synchronization
 import TestSupport
 import Testing
 import Topology
 import Wire
 
-private let zone = Simulation.Tag(bits: 0x77)
+private let zone = Wire.Tag(bits: 0x77)
 private let second: UInt64 = 1_000_000_000
 
 private func ip(_ number: UInt32) -> IPAddress { IPAddress(IPv4Address(bits: number)) }
@@ -33,7 +33,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         hosts.learn(0, .connection(tcp(1), zone: zone, flags: 0x02), first: [1])
         hosts.deliver()
         #expect(hosts.connection(1, tcp(1).reversed, zone: zone) == ConnectionMatch(isReturn: true))
-        let tags: Set<Simulation.Tag> = [.connection(tcp(1), zone: zone), .connection(tcp(1).pair, zone: zone)]
+        let tags: Set<Wire.Tag> = [.connection(tcp(1), zone: zone), .connection(tcp(1).pair, zone: zone)]
         #expect(hosts.hosts[1].news.tags.withLock { $0 } == tags)
         hosts.run(for: 50_000_000)
         #expect(hosts.connection(2, tcp(1), zone: zone) == nil, "nobody answered: a flood is not told to all")
@@ -56,8 +56,8 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
             var back = masquerade(port, as: port + 5000)
             back.isReturn = true
             hosts.learn(0, .translation(back, flags: 0x12))
-            hosts.learn(1, .mac(MACAddress(bits: UInt64(port)), vlan: 0, bridge: zone, port: Simulation.Tag(bits: 4)))
-            hosts.learn(2, .neighbor(ip(UInt32(port)), mac: MACAddress(bits: 9), port: Simulation.Tag(bits: 5)))
+            hosts.learn(1, .mac(MACAddress(bits: UInt64(port)), vlan: 0, bridge: zone, port: Wire.Tag(bits: 4)))
+            hosts.learn(2, .neighbor(ip(UInt32(port)), mac: MACAddress(bits: 9), port: Wire.Tag(bits: 5)))
             hosts.run(for: 300_000)
         }
         hosts.run(for: 300_000_000)
@@ -66,8 +66,8 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
             let table = hosts.hosts[host].table
             #expect(table.translationCount.count == 200)
             #expect(table.translation(masquerade(7, as: 5007).reply, zone: zone)?.side == .reply)
-            #expect(table.port(of: MACAddress(bits: 7), vlan: 0, bridge: zone) == Simulation.Tag(bits: 4))
-            #expect(table.neighbor(ip(7), port: Simulation.Tag(bits: 5)) == .at(MACAddress(bits: 9)))
+            #expect(table.port(of: MACAddress(bits: 7), vlan: 0, bridge: zone) == Wire.Tag(bits: 4))
+            #expect(table.neighbor(ip(7), port: Wire.Tag(bits: 5)) == .at(MACAddress(bits: 9)))
         }
     }
 
@@ -85,12 +85,12 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         let hosts = Hosts(3)
         hosts.run(for: 20_000_000)
         let station = MACAddress(bits: 0x0e00_0000_0001)
-        hosts.learn(0, .mac(station, vlan: 0, bridge: zone, port: Simulation.Tag(bits: 1)))
+        hosts.learn(0, .mac(station, vlan: 0, bridge: zone, port: Wire.Tag(bits: 1)))
         hosts.run(for: 10_000_000)
-        hosts.learn(1, .mac(station, vlan: 0, bridge: zone, port: Simulation.Tag(bits: 2)))
+        hosts.learn(1, .mac(station, vlan: 0, bridge: zone, port: Wire.Tag(bits: 2)))
         hosts.run(for: 10_000_000)
         for host in hosts.hosts {
-            #expect(host.table.port(of: station, vlan: 0, bridge: zone) == Simulation.Tag(bits: 2))
+            #expect(host.table.port(of: station, vlan: 0, bridge: zone) == Wire.Tag(bits: 2))
         }
         // Two hosts that do not hear each other both give a port; when they do, one of them stands.
         hosts.isLost.withLock { $0 = { _, _ in true } }
@@ -221,7 +221,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         let keys =
             FlowReplication.key(ofConnection: tcp(1).reversed, zone: zone)
             + FlowReplication.key(ofTranslation: masquerade(2, as: 7000).reply, zone: zone)
-        let tags: Set<Simulation.Tag> = [
+        let tags: Set<Wire.Tag> = [
             .connection(tcp(1), zone: zone), .translation(masquerade(2, as: 7000).reply, zone: zone),
         ]
         hosts.hosts[2].replication.want(keys, tags, from: [hosts.hosts[0].id, hosts.hosts[1].id], now: hosts.now)
@@ -239,7 +239,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         let keys =
             FlowReplication.key(ofConnection: tcp(1).reversed, zone: zone)
             + FlowReplication.key(ofTranslation: reply, zone: zone)
-        let tags: Set<Simulation.Tag> = [.connection(tcp(1), zone: zone), .translation(reply, zone: zone)]
+        let tags: Set<Wire.Tag> = [.connection(tcp(1), zone: zone), .translation(reply, zone: zone)]
         asker.replication.want(keys, tags, from: [hosts.hosts[0].id, other], now: hosts.now)
         hosts.deliver()
         let knows = hosts.hosts[0].replication
@@ -260,7 +260,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         let asker = hosts.hosts[2]
         let others = [hosts.hosts[0].id, hosts.hosts[1].id]
         let keys = FlowReplication.key(ofConnection: tcp(1), zone: zone)
-        let tags: Set<Simulation.Tag> = [.connection(tcp(1), zone: zone)]
+        let tags: Set<Wire.Tag> = [.connection(tcp(1), zone: zone)]
         func ask() -> Bool {
             asker.news.unknown.withLock { $0 = [] }
             asker.replication.want(keys, tags, from: others, now: hosts.now)
@@ -311,7 +311,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
                 hosts.learn(
                     host,
                     .mac(
-                        MACAddress(bits: UInt64(port)), vlan: 0, bridge: zone, port: Simulation.Tag(bits: UInt64(host)))
+                        MACAddress(bits: UInt64(port)), vlan: 0, bridge: zone, port: Wire.Tag(bits: UInt64(host)))
                 )
                 hosts.clock.withLock { $0 += UInt64.random(in: 0...3_000_000, using: &random) }
                 for peer in hosts.hosts where peer.id != hosts.hosts[host].id {
@@ -321,7 +321,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
             for host in hosts.hosts { sent.append((host.id, host.table.allRows(now: hosts.now))) }
             sent += sent.shuffled(using: &random).prefix(20)
             for (to, rows) in sent.shuffled(using: &random) {
-                var news: Set<Simulation.Tag> = []
+                var news: Set<Wire.Tag> = []
                 guard let host = hosts.hosts.first(where: { $0.id == to }) else { continue }
                 try host.table.merge(rows, now: hosts.now, &news)
             }
@@ -361,7 +361,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
             _ = try? hosts.hosts[1].table.answer(
                 bytes, from: UInt64.random(in: 0...UInt64.max, using: &random), now: hosts.now)
             _ = try? StateTable.read(answer: bytes)
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             try? hosts.hosts[1].table.merge(bytes, now: hosts.now, &news)
         }
     }

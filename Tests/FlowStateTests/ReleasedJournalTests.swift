@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Foundation
 import Linux
-import Simulation
 import Testing
+import Wire
 
 @testable import FlowState
 
@@ -46,7 +47,7 @@ enum Releases {
         _ = try journal.load(Journal.Clock(boot: "", offset: 0), Int64.max / 2) { row, _ in
             let kind = row.first.flatMap { RowKind(rawValue: $0 & RowForm.kind) }
             written[kind.map { "\($0)" } ?? "unknown", default: 0] += 1
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             var ends: [Int] = []
             do {
                 try table.read(row, now: now, &news, &ends)

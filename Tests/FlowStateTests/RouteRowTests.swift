@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
 import Gossip
-import Simulation
 import Synchronization
 import TestSupport
 import Testing
+import Topology
 import Wire
 
-private let uplink = Simulation.Tag(bits: 0x77)
+private let uplink = Wire.Tag(bits: 0x77)
 private let second: UInt64 = 1_000_000_000
 
 /// What daemons of uplinks learn, as hosts tell each other.
@@ -97,7 +97,7 @@ private let second: UInt64 = 1_000_000_000
                 bytes[Int.random(in: 0..<bytes.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
             }
             let table = StateTable()
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             try? table.merge(bytes, now: hosts.now, &news)
             for (key, route) in table.allRoutes {
                 #expect(key.prefix.address.masked(key.prefix.length) == key.prefix.address, "seed \(seed)")
@@ -105,7 +105,7 @@ private let second: UInt64 = 1_000_000_000
             }
         }
         let table = StateTable()
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try table.merge(rows, now: hosts.now, &news)
         #expect(Set(table.allRoutes.map(\.key)) == Set((0..<20 as Range<UInt32>).map { key($0, Int($0)) }))
     }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowState
+import FlowTables
 import Foundation
 import Gossip
 import Linux
-import Simulation
 import Synchronization
 import Wire
 
@@ -26,9 +26,9 @@ final class Hosts: Sendable {
         let news: Noted
     }
     final class Noted: Sendable {
-        let tags = Mutex<Set<Simulation.Tag>>([])
+        let tags = Mutex<Set<Wire.Tag>>([])
         let compared = Mutex<[PeerID]>([])
-        let unknown = Mutex<Set<Simulation.Tag>>([])
+        let unknown = Mutex<Set<Wire.Tag>>([])
     }
 
     let hosts: [Host]
@@ -90,7 +90,7 @@ final class Hosts: Sendable {
         repeat {
             let bytes = try hosts[other].table.answer(question, from: cursor, now: now)
             let answer = try StateTable.read(answer: bytes)
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             // Its own rows first: what it takes in would be offered back.
             for rows in hosts[asker].table.offers(for: answer, now: now) where cursor == 0 {
                 try hosts[other].table.merge(rows, now: now, &news)
@@ -105,12 +105,12 @@ final class Hosts: Sendable {
     /// All that a host knows, what is for few included, comes to others.
     func tell(_ host: Int, to others: [Int]) throws {
         for other in others {
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             try hosts[other].table.merge(hosts[host].table.allRows(now: now), now: now, &news)
         }
     }
 
-    func connection(_ host: Int, _ tuple: ConnectionTuple, zone: Simulation.Tag, flags: UInt16 = 0) -> ConnectionMatch?
+    func connection(_ host: Int, _ tuple: ConnectionTuple, zone: Wire.Tag, flags: UInt16 = 0) -> ConnectionMatch?
     {
         hosts[host].table.connection(tuple, zone: zone, flags: flags)
     }

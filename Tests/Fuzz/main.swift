@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import FlowState
 // Any bytes into any parser. The first byte chooses which; libFuzzer finds the rest.
 import Glibc
@@ -85,7 +86,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
     case 6:
         _ = try? GossipFrame.decode(Array(bytes))
         _ = try? BFDPacket(reading: Array(bytes))
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try? StateTable().merge(Array(bytes), now: 1, &news)
     default:
         let text = String(decoding: bytes, as: UTF8.self)

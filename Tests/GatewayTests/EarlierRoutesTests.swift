@@ -2,7 +2,6 @@
 import Foundation
 import Linux
 import Netlink
-import Simulation
 import Synchronization
 import TestSupport
 import Testing

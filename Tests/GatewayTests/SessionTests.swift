@@ -3,7 +3,6 @@ import Foundation
 import Glibc
 import Linux
 import Netlink
-import Simulation
 import Synchronization
 import Testing
 import Topology

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Health
-import Simulation
 import TestSupport
 import Testing
 

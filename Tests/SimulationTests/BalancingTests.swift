@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Simulation
 import TestSupport
 import Testing
@@ -311,13 +313,13 @@ import Wire
 
     @Test func `which members take connections no flow depends on; where members are, their router's do`() throws {
         let old = try draw(drawing(members(2, "round-robin")))
-        func tags(_ pool: String) throws -> Set<Simulation.Tag> {
+        func tags(_ pool: String) throws -> Set<Wire.Tag> {
             let new = try draw(drawing(pool))
             return TopologyDifference(from: old, to: new).tags(from: old, to: new)
         }
         #expect(try tags(members(2, "round-robin", weights: [3, 0])).isEmpty)
         #expect(try tags(members(2, "maglev")).isEmpty)
-        let router = Simulation.Tag.router(DevicePath(tenant: "t", name: "gw"))
+        let router = Wire.Tag.router(DevicePath(tenant: "t", name: "gw"))
         #expect(try tags(members(3, "round-robin")) == [router])
         #expect(try tags(members(1, "round-robin")) == [router])
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import TestSupport
 import Testing
 import Wire
@@ -55,7 +55,7 @@ import Wire
 
     private let second: UInt64 = 1_000_000_000
     private let start: UInt64 = 100_000_000_000
-    private let zone = Simulation.Tag(bits: 9)
+    private let zone = Wire.Tag(bits: 9)
     private let tuple = ConnectionTuple(
         source: address("10.0.0.1"), destination: address("10.0.0.2"), sourcePort: 801, destinationPort: 80,
         ipProtocol: IPProtocol.tcp)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Simulation
 import TestSupport
 import Testing
@@ -11,17 +12,17 @@ private final class Table {
     init(seed: UInt64, limit: Int) { table = ConnectionTable(seed: seed, limit: limit) }
 
     @discardableResult
-    func note(_ tuple: ConnectionTuple, zone: Simulation.Tag, flags: UInt16 = 0, now: UInt64) -> Bool {
+    func note(_ tuple: ConnectionTuple, zone: Wire.Tag, flags: UInt16 = 0, now: UInt64) -> Bool {
         table.note(tuple, zone: zone, flags: flags, now: now) == .new
     }
-    func find(_ tuple: ConnectionTuple, zone: Simulation.Tag, flags: UInt16 = 0, now: UInt64) -> ConnectionMatch? {
+    func find(_ tuple: ConnectionTuple, zone: Wire.Tag, flags: UInt16 = 0, now: UInt64) -> ConnectionMatch? {
         table.find(tuple, zone: zone, flags: flags, now: now)
     }
-    func hasConnections(_ pair: ConnectionTuple, zone: Simulation.Tag) -> Bool {
+    func hasConnections(_ pair: ConnectionTuple, zone: Wire.Tag) -> Bool {
         table.hasConnections(pair, zone: zone)
     }
-    func expire(now: UInt64, looking count: Int) -> [Simulation.Tag] { table.expire(now: now, looking: count) }
-    func expiry(_ tuple: ConnectionTuple, zone: Simulation.Tag) -> UInt64? {
+    func expire(now: UInt64, looking count: Int) -> [Wire.Tag] { table.expire(now: now, looking: count) }
+    func expiry(_ tuple: ConnectionTuple, zone: Wire.Tag) -> UInt64? {
         table.record(tuple, zone: zone).map { table.expiry($0) }
     }
     var count: Int { table.count }
@@ -29,7 +30,7 @@ private final class Table {
 }
 
 @Suite struct ConnectionTests {
-    private let zone = Simulation.Tag(bits: 9)
+    private let zone = Wire.Tag(bits: 9)
     private let second: UInt64 = 1_000_000_000
 
     private func tuple(_ ipProtocol: UInt8, _ port: UInt16 = 4000) -> ConnectionTuple {
@@ -44,7 +45,7 @@ private final class Table {
         #expect(table.note(tcp, zone: zone, flags: 0x02, now: second))
         #expect(table.find(tcp, zone: zone, now: second) == ConnectionMatch(isReturn: false))
         #expect(table.find(tcp.reversed, zone: zone, now: second) == ConnectionMatch(isReturn: true))
-        #expect(table.find(tcp, zone: Simulation.Tag(bits: 10), now: second) == nil)
+        #expect(table.find(tcp, zone: Wire.Tag(bits: 10), now: second) == nil)
         // Nobody answered: a minute. Both have: longer than hosts are silent.
         #expect(table.find(tcp, zone: zone, now: 62 * second) == nil)
         #expect(!table.note(tcp.reversed, zone: zone, flags: 0x12, now: 2 * second))
@@ -74,7 +75,7 @@ private final class Table {
         #expect(table.hasConnections(tuple(IPProtocol.udp, 9).pair, zone: zone))
         table.note(tuple(IPProtocol.udp, 2).reversed, zone: zone, now: second)
         let first = table.expire(now: 32 * second, looking: 100)
-        let over = [1, 3].map { Simulation.Tag.connection(tuple(IPProtocol.udp, $0), zone: zone) }
+        let over = [1, 3].map { Wire.Tag.connection(tuple(IPProtocol.udp, $0), zone: zone) }
         #expect(Set(first) == Set(over))
         #expect(table.count == 1)
         let last = table.expire(now: 200 * second, looking: 100)

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Simulation
 import Synchronization
 import TestSupport
@@ -160,7 +162,7 @@ import Wire
                 IPProtocol.tcp, "t/gw/selvage-monitor", "192.0.0.2", 40_000, "10.0.1.11", 8080,
                 via: "t/gw/selvage-monitor"), at: "t/gw/selvage-monitor")
         #expect(out.key.ipDestination == address("10.0.1.11") && out.key.ipSource == address("10.0.1.1"))
-        let monitor = Simulation.Tag.port(try #require(PortPath("t/gw/selvage-monitor")))
+        let monitor = Wire.Tag.port(try #require(PortPath("t/gw/selvage-monitor")))
         host.state.set(.at(Port.monitorMAC(router)), address("192.0.0.2"), port: monitor)
         let back = host.carry(
             host.packet(

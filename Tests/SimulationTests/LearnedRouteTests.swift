@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Synchronization
 import TestSupport
 import Testing
 import Topology
 import Wire
 
+@testable import Fabric
 @testable import Simulation
 
 /// Routes that daemons of uplinks learn, beside those that are drawn.
@@ -98,7 +100,7 @@ import Wire
                 routes: [{ to: 198.51.100.0/24, type: blackhole }]
                 nat: [{ source: 10.0.1.0/24, outPort: gw/one, action: masquerade }]
         """
-    private static let router = Simulation.Tag.router(DevicePath(tenant: "t", name: "gw"))
+    private static let router = Wire.Tag.router(DevicePath(tenant: "t", name: "gw"))
 
     private static func port(_ name: String) -> PortPath {
         PortPath(device: DevicePath(tenant: "t", name: "gw"), name: name)
@@ -231,7 +233,7 @@ import Wire
             }
             let (first, second) = (routes(), routes())
             let (old, new) = (try Self.host(first), try Self.host(second))
-            var tags: Set<Simulation.Tag> = []
+            var tags: Set<Wire.Tag> = []
             for change in Set(first.map(\.0)).symmetricDifference(second.map(\.0)) {
                 tags.formUnion(LearnedRoutes.tags(of: parsedPrefix(change), router: Self.router))
             }

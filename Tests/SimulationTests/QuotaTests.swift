@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import FlowTables
 import TestSupport
 import Testing
 import Topology
@@ -9,7 +9,7 @@ import Wire
     private final class Table {
         private var table = ConnectionTable(seed: 3, limit: 64)
         private var next: UInt32 = 1
-        init(_ standard: ConnectionBounds, _ byTenant: [Simulation.Tag: ConnectionBounds] = [:]) {
+        init(_ standard: ConnectionBounds, _ byTenant: [Wire.Tag: ConnectionBounds] = [:]) {
             table.setBounds(standard, byTenant: byTenant)
         }
         /// Begins connections at a port of a tenant until one is refused; how many there were.
@@ -20,8 +20,8 @@ import Wire
                     source: IPAddress(IPv4Address(bits: next)), destination: IPAddress(IPv4Address(bits: 1)),
                     sourcePort: 1,
                     destinationPort: 2, ipProtocol: 17)
-                let owner = ConnectionOwner(port: Simulation.Tag(bits: port), tenant: .tenant(tenant))
-                if table.note(tuple, zone: Simulation.Tag(bits: 1), owner: owner, now: 1) == .refused { return count }
+                let owner = ConnectionOwner(port: Wire.Tag(bits: port), tenant: .tenant(tenant))
+                if table.note(tuple, zone: Wire.Tag(bits: 1), owner: owner, now: 1) == .refused { return count }
             }
             return most
         }
@@ -61,7 +61,7 @@ import Wire
         var settings = TenantSettings(name: "t")
         settings.lifetimes = [.udp: 5, .unanswered: 2]
         var table = ConnectionTable(seed: 1, limit: 10)
-        let (own, other) = (Simulation.Tag(bits: 1), Simulation.Tag(bits: 2))
+        let (own, other) = (Wire.Tag(bits: 1), Wire.Tag(bits: 2))
         table.lifetimesByZone = [own: ConnectionLifetimes(settings)]
         let tuple = ConnectionTuple(
             source: IPAddress(IPv4Address(bits: 7)), destination: IPAddress(IPv4Address(bits: 1)), sourcePort: 1,

@@ -1,3 +1,4 @@
+import FlowTables
 import Synchronization
 // SPDX-License-Identifier: Apache-2.0
 import TestSupport
@@ -5,6 +6,7 @@ import Testing
 import Topology
 import Wire
 
+@testable import Fabric
 @testable import Simulation
 
 @Suite struct RouterTests {
@@ -136,9 +138,9 @@ import Wire
 
     @Test func `flows are shared among routes of equal cost, one flow stays on one, a lower weight takes all`() throws {
         let host = try Host(Drawings.routers)
-        var through: [Simulation.Tag: Int] = [:]
-        let one = Simulation.Tag.router(DevicePath(tenant: "u", name: "one"))
-        let two = Simulation.Tag.router(DevicePath(tenant: "u", name: "two"))
+        var through: [Wire.Tag: Int] = [:]
+        let one = Wire.Tag.router(DevicePath(tenant: "u", name: "one"))
+        let two = Wire.Tag.router(DevicePath(tenant: "u", name: "two"))
         for port in 0..<400 {
             let frame = Frame.udp(
                 etherSource: host.mac("t/a/vm"), etherDestination: host.mac("t/gw/a"), source: address("10.0.1.11"),
@@ -183,7 +185,7 @@ import Wire
 
     @Test func `uplinks of hosts that do not answer are left out while others are left, and flows know that`() throws {
         let host = try uplinks()
-        let tags = ["h2", "h3", "h4"].map { Simulation.Tag.host($0) }
+        let tags = ["h2", "h3", "h4"].map { Wire.Tag.host($0) }
         func chosen(without dead: [Int]) -> Set<String> {
             host.state.dead.withLock { $0 = Set(dead.map { tags[$0] }) }
             var ports: Set<String> = []
@@ -296,7 +298,7 @@ import Wire
             operation: 2, sender: (stranger, try #require(address("10.0.2.99").v4)),
             target: (host.mac("t/gw/b"), try #require(address("10.0.2.1").v4)))
         let taught = host.send(reply, at: "t/b/near")
-        let tag = Simulation.Tag.neighbor(address("10.0.2.99"), port: host.fabric.tag(host.port("t/gw/b")))
+        let tag = Wire.Tag.neighbor(address("10.0.2.99"), port: host.fabric.tag(host.port("t/gw/b")))
         #expect(taught.learned.contains { $0.tag == tag })
         for learned in taught.learned { host.state.learn(learned) }
         let goes = host.send(host.ping("t/a/vm", to: "10.0.2.99", via: "t/gw/a"), at: "t/a/vm")
@@ -393,7 +395,7 @@ import Wire
                         """)), state: TableState())
         let shared = address(isV6 ? "fd00:1::100" : "10.0.1.100")
         let mac = MACAddress(bits: 0x0e11)
-        let port = Simulation.Tag.port(try #require(PortPath("t/gw/a")))
+        let port = Wire.Tag.port(try #require(PortPath("t/gw/a")))
         func announce(tagged: Bool = false) {
             var frame: [UInt8]
             if let v6 = shared.v6 {

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Synchronization
 import TestSupport
 import Testing
 import Topology
 import Wire
 
+@testable import Fabric
 @testable import Simulation
 
 /// Ports that lead to one network outside.
@@ -85,7 +87,7 @@ import Wire
         let walls: Set = ["wall1", "wall2", "wall3"]
         for dead in [[], ["h1"], ["h2"], ["h1", "h2"]] as [[String]] {
             for (name, host) in hosts {
-                host.state.dead.withLock { $0 = Set(dead.filter { $0 != name }.map(Simulation.Tag.host)) }
+                host.state.dead.withLock { $0 = Set(dead.filter { $0 != name }.map(Wire.Tag.host)) }
             }
             for (name, ports) in [("h1", ["wall1"]), ("h2", ["wall2", "wall3"])] {
                 let host = try #require(hosts[name])
@@ -117,7 +119,7 @@ import Wire
         #expect(own.drop == .reflected && own.learned.isEmpty)
         // What tells switches of a station that was learned here; where it speaks itself, it has moved.
         let station = MACAddress(bits: 0x0e00_0000_0077)
-        let bridge = Simulation.Tag.bridge(try #require(DevicePath("t/a")))
+        let bridge = Wire.Tag.bridge(try #require(DevicePath("t/a")))
         host.state.set(station, vlan: 0, bridge: bridge, at: tag("near"))
         let told = host.send(Frame.reverseARP(for: station), at: "t/a/wall1")
         #expect(told.drop == .reflected && told.learned.isEmpty)
@@ -174,7 +176,7 @@ import Wire
         host.fabric.topology.bridges.values.first { $0.path.name == "a" }?.floodKey ?? 0
     }
 
-    private func tag(_ port: String) -> Simulation.Tag {
+    private func tag(_ port: String) -> Wire.Tag {
         guard let path = PortPath("t/a/\(port)") else { preconditionFailure("no port \(port)") }
         return .port(path)
     }

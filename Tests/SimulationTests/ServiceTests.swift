@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Simulation
 import Synchronization
 import TestSupport
@@ -344,7 +346,7 @@ import Wire
             let host = try network.host(of: "t/a/a1")
             #expect(try passes(network, "a1", "a2") == ["s/in"])
             let frame = try network.datagram("a1", "a2")
-            network.state.ill.withLock { _ = $0.insert(Simulation.Tag.serviceMember) }
+            network.state.ill.withLock { _ = $0.insert(Wire.Tag.serviceMember) }
             let verdict = host.send(frame, at: "t/a/a1")
             #expect(host.outputs(verdict) == (delivers ? ["t/a/a2"] : []))
             #expect(verdict.drop == (delivers ? nil : .serviceDown))

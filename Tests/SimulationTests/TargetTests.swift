@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Simulation
 import Synchronization
 import TestSupport
@@ -65,10 +67,10 @@ import Wire
         let known = ask(host, 53, udp)
         let other = before == address("10.0.1.11") ? "10.0.1.12" : "10.0.1.11"
         #expect(known.key.ipDestination == before && known.verdict.isCacheable)
-        let pool = Simulation.Tag.balance(
+        let pool = Wire.Tag.balance(
             DevicePath(tenant: "t", name: "web"), router: DevicePath(tenant: "t", name: "gw"))
         let identity = PoolMember(before).identity
-        #expect(known.verdict.tags.contains(Simulation.Tag.health(of: identity, pool: pool)), "its flow would stay")
+        #expect(known.verdict.tags.contains(Wire.Tag.health(of: identity, pool: pool)), "its flow would stay")
         host.state.ill.withLock { $0 = [identity, PoolMember(address(other)).identity] }
         #expect(ask(host, 53, udp).key.ipDestination == before, "nobody is better")
         host.state.ill.withLock { $0 = [identity] }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Foundation
 import Manifest
 import Simulation
@@ -164,7 +166,7 @@ import Wire
             }
         }
         // Whatever address of the outer network nobody has is behind one machine.
-        let out = Simulation.Tag.port(PortPath(device: one.room.routers[one.room.routers.count - 1].path, name: "out"))
+        let out = Wire.Tag.port(PortPath(device: one.room.routers[one.room.routers.count - 1].path, name: "out"))
         for name in [
             "203.0.113.10", "203.0.113.5", "203.0.113.6", "203.0.113.20", "203.0.113.21", "203.0.113.30",
         ] {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -52,7 +53,7 @@ struct TranslationWalk {
             case .own: return result
             case .sent(let network, let sent): (out, tuple) = (network, sent)
             case .masked(let network, let sent, let addresses, let ports):
-                let zone = Simulation.Tag.router(room.routers[place.router].path)
+                let zone = Wire.Tag.router(room.routers[place.router].path)
                 var mask = sent
                 if let use = chosen.first(where: { $0.zone == zone && $0.original == tuple && $0.isNew }) {
                     (mask.source, mask.sourcePort) = (use.reply.destination, use.reply.destinationPort)

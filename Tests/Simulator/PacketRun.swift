@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
+import Fabric
 import FlowState
+import FlowTables
 import Simulation
 import TestSupport
 import Topology
@@ -105,8 +107,8 @@ struct PacketRun {
 
 /// A state that knows every neighbor: the packets are forwarded, and none waits for ARP.
 private final class KnownNeighbors: FlowStateView {
-    func port(of mac: MACAddress, vlan: UInt16, bridge: Simulation.Tag) -> Simulation.Tag? { nil }
-    func neighbor(_ address: IPAddress, port: Simulation.Tag) -> NeighborState {
+    func port(of mac: MACAddress, vlan: UInt16, bridge: Wire.Tag) -> Wire.Tag? { nil }
+    func neighbor(_ address: IPAddress, port: Wire.Tag) -> NeighborState {
         .at(MACAddress(bits: 0x0e00_0000_0301))
     }
 }

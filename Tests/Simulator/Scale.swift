@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import ClusterSimulation
 import FlowState
+import FlowTables
 import Glibc
 import Linux
-import Simulation
 import Wire
 
 /// What a cluster far larger than those that Selvage is made for costs: hosts tell each other of connections in a simulation,

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Wire
 
 /// The longest prefix that holds a destination, among the routes that a router learned.
@@ -40,12 +41,7 @@ extension Simulator {
             let rank = mix(hash ^ nextHop.identity, 0xa076_1d64_78bd_642f)
             if rank > best?.rank ?? 0 || best == nil { best = (nextHop, port, rank) }
         }
-        guard let best else { return nil }
-        let gateway = best.nextHop.gateway
-        return RouteRecord(
-            action: .forward, sourceLength: 0, weight: 0, port: best.port,
-            source: IPAddress(high: 0, low: 0, family: gateway.family), gateway: gateway,
-            identity: best.nextHop.identity)
+        return best.map { RouteRecord($0.nextHop, port: $0.port) }
     }
 
     /// The uplink of a next hop; `nil`: it isn't usable, or its host doesn't answer.

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Topology
 import Wire
 
 /// The point at which a chain is evaluated.
-struct FilterPlace {
+struct FilterContext {
     /// Ports by which the packet enters and leaves the filtering device; -1: not known.
     var inPort: Int32
     var outPort: Int32
@@ -23,7 +24,7 @@ enum FilterDecision {
 /// Those of routers apply before and after routing.
 extension Simulator {
     /// Evaluates a chain. False: the packet was dropped, and the verdict has the reason.
-    mutating func passes(_ chain: Int32, _ place: FilterPlace, at port: Int32, _ packet: borrowing SimulatedPacket)
+    mutating func passes(_ chain: Int32, _ place: FilterContext, at port: Int32, _ packet: borrowing SimulatedPacket)
         -> Bool
     {
         if chain < 0 { return true }
@@ -40,7 +41,7 @@ extension Simulator {
     }
 
     /// Whether any entry of a list matches. The list has only conditions, and no actions.
-    mutating func anyHolds(_ chain: ChainView, _ place: FilterPlace) -> Bool {
+    mutating func anyHolds(_ chain: ChainView, _ place: FilterContext) -> Bool {
         guard chain.words > 0 else { return false }
         let bits = scratch + scratchTop
         for word in 0..<chain.words { bits[word] = ~0 }
@@ -53,7 +54,7 @@ extension Simulator {
 
     /// Evaluates a chain's entries in order. A field is read only when the first entry that may still match needs it. The flow
     /// doesn't match fields that weren't read.
-    mutating func run(_ index: Int32, _ place: FilterPlace, _ depth: Int) -> FilterDecision {
+    mutating func run(_ index: Int32, _ place: FilterContext, _ depth: Int) -> FilterDecision {
         // Validation doesn't allow deeper jumps.
         guard depth <= Chain.depth, let chain = fabric.tables.policy.chains[Int(index)] else { return .end }
         depend(on: chain.tag)
@@ -104,7 +105,7 @@ extension Simulator {
     /// Whether an entry matches. Each dimension is read once, and clears the bits of all entries that it rules out.
     @inline(__always)
     private mutating func holds(
-        _ entry: ChainEntry, _ chain: ChainView, _ place: FilterPlace, _ read: inout UInt16,
+        _ entry: ChainEntry, _ chain: ChainView, _ place: FilterContext, _ read: inout UInt16,
         _ bits: UnsafeMutablePointer<UInt64>, _ at: Int
     ) -> Bool {
         for offset in 0..<Int(entry.freeCount)
@@ -119,7 +120,7 @@ extension Simulator {
     /// Reads dimensions until one rules out the entry.
     @inline(__always)
     private mutating func narrow(
-        _ dimensions: UInt16, _ chain: ChainView, _ place: FilterPlace, _ read: inout UInt16,
+        _ dimensions: UInt16, _ chain: ChainView, _ place: FilterContext, _ read: inout UInt16,
         _ bits: UnsafeMutablePointer<UInt64>, _ at: Int
     ) -> Bool {
         var left = dimensions
@@ -137,7 +138,7 @@ extension Simulator {
     // MARK: - Fields
 
     /// The row that the packet falls into in a dimension. The flow then matches the bits that decided this.
-    private mutating func row(_ number: Int, _ chain: ChainView, _ place: FilterPlace) -> Int {
+    private mutating func row(_ number: Int, _ chain: ChainView, _ place: FilterContext) -> Int {
         let view = chain.dimensions[number]
         let isIP = key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6
         switch Dimension(rawValue: number) {
@@ -227,7 +228,7 @@ extension Simulator {
 
     // MARK: - Conditions of single entries
 
-    private mutating func holds(_ extra: ChainExtra, _ chain: ChainView, _ place: FilterPlace) -> Bool {
+    private mutating func holds(_ extra: ChainExtra, _ chain: ChainView, _ place: FilterContext) -> Bool {
         switch extra.kind {
         case .inPort: return isOne(place.inPort, extra, chain)
         case .outPort: return isOne(place.outPort, extra, chain)

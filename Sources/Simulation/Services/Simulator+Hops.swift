@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -207,7 +209,7 @@ extension Simulator {
         }
         let device = fabric.bridges[Int(port.device)].tag
         return anyHolds(
-            program.view, FilterPlace(inPort: isSent ? index : -1, outPort: isSent ? -1 : index, device: device))
+            program.view, FilterContext(inPort: isSent ? index : -1, outPort: isSent ? -1 : index, device: device))
     }
 
     private mutating func isWanted(_ entry: HopTable.Return, isSent: Bool) -> Bool {

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -73,7 +75,7 @@ extension Simulator {
                 continue
             }
             if let program = entry.program {
-                let place = FilterPlace(inPort: inPort, outPort: inPort == index ? -1 : index, device: device)
+                let place = FilterContext(inPort: inPort, outPort: inPort == index ? -1 : index, device: device)
                 guard anyHolds(program.view, place) else { continue }
             }
             guard let destination = destination(of: entry) else { continue }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -81,7 +83,7 @@ extension Simulator {
     }
 
     private mutating func floodsUnknown(_ device: Int32) -> Bool {
-        fabric.tables.bridgeServices[device]?.multicast?.floodsUnknown ?? false
+        fabric.tables.responders[device]?.multicast?.floodsUnknown ?? false
     }
 
     private mutating func routerPorts(_ family: AddressFamily, _ vlan: UInt16, _ bridge: BridgeRecord) -> [Int32] {
@@ -179,7 +181,7 @@ extension Simulator {
         }
         if isTracing { note("igmp", Int(index), "\(record.group): \(record.change.words)") }
         // Query the port: other members behind it report that they stay (RFC 3376 section 6.6.3).
-        if isLeft, let services = fabric.tables.bridgeServices[port.device], services.multicast?.asks == true,
+        if isLeft, let services = fabric.tables.responders[port.device], services.multicast?.asks == true,
             let querier = services.querier
         {
             let query = querier.query(record.group.family, group: record.group, vlan: vlan, at: port, after: 0)

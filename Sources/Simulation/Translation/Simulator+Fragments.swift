@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import Wire
 
 /// Fragments in translators. Later fragments have no ports, so they are translated like the first one of their packet, which the
@@ -6,7 +7,7 @@ import Wire
 extension Simulator {
     /// Looks up the connection of a later fragment by the packet's first one. Returns false if that hasn't arrived yet: the
     /// fragment may wait for it.
-    mutating func lookUpFragment(_ place: FilterPlace, _ packet: borrowing SimulatedPacket) -> Bool {
+    mutating func lookUpFragment(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
         verdict.isCacheable = false
         translating.isLookedUp = true
         guard let name = fragmentName(packet) else { return false }

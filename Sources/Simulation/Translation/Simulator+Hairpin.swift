@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -30,7 +32,7 @@ extension Simulator {
             else { continue }
             let near = fabric.ports[Int(own.peer)]
             guard near.device == bridge, !near.isRouter, near.vlan == vlan else { continue }
-            let place = FilterPlace(inPort: link, outPort: link, device: router.tag)
+            let place = FilterContext(inPort: link, outPort: link, device: router.tag)
             translating = TranslationProgress(view: router.translation)
             defer { translating = TranslationProgress() }
             guard findAnswered(view, place, packet) else { return false }
@@ -60,7 +62,7 @@ extension Simulator {
     /// Looks up the connection that the packet answers, if its sender may be a server of redirected connections. Returns false if
     /// the packet ends here.
     private mutating func findAnswered(
-        _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, _ packet: borrowing SimulatedPacket
+        _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         let (isMember, bits) = view.pointee.redirected.holds(key.ipSource)
         verdict.mask.includeSource(prefix: isMember ? 128 : rounded(bits, key.ipSource.family.width))
@@ -89,7 +91,7 @@ extension Simulator {
     }
 
     /// Looks up the connection of the packet that such a server's ICMP error quotes.
-    private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterPlace) {
+    private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
         guard let quoted, key.ipDestination == quoted.source, quoted.sourcePort < Self.firstFreePort,
             view.pointee.mayBeTarget(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
@@ -102,7 +104,7 @@ extension Simulator {
     /// Chooses the port that a client gets toward a server in its network, so that the bridge recognizes the answers. Returns `nil`
     /// if the bridge may not see them: the router then uses its own address in the client's place.
     mutating func neighborPort(
-        _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, _ tuple: ConnectionTuple,
+        _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ tuple: ConnectionTuple,
         of original: ConnectionTuple, toward next: IPAddress
     ) -> UInt16? {
         guard view.pointee.isTarget(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
@@ -127,7 +129,7 @@ extension Simulator {
     }
 
     /// Whether the bridge between client and server is sure to see the answers, because there is no other path between them.
-    private mutating func bringsAnswers(_ place: FilterPlace, _ tuple: ConnectionTuple, toward next: IPAddress) -> Bool
+    private mutating func bringsAnswers(_ place: FilterContext, _ tuple: ConnectionTuple, toward next: IPAddress) -> Bool
     {
         let own = fabric.ports[Int(place.outPort)]
         guard place.inPort == place.outPort, own.attachment == .peer, next == tuple.destination, next != tuple.source

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -38,7 +40,7 @@ extension Simulator {
 
     /// State of a connection by the rule that matches the packet.
     mutating func state(
-        of match: TranslationMatch, by target: TargetRecord, _ place: FilterPlace, _ packet: borrowing SimulatedPacket
+        of match: TranslationMatch, by target: TargetRecord, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> TargetState {
         if alwaysFollowsConnection(match) { return .valid }
         let (server, port) = (match.reply.source, match.reply.sourcePort)
@@ -83,7 +85,7 @@ extension Simulator {
     }
 
     /// Whether a member still serves its existing connections.
-    private mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterPlace) -> Bool {
+    private mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.isMonitored { depend(on: .health(of: member.identity, pool: own)) }
         let isServing = member.state != .down && isHealthy(member, pool, own)
@@ -94,7 +96,7 @@ extension Simulator {
 
     /// Ends a TCP connection whose server was removed. The client is reset at once, so that it can connect to another server.
     /// Returns false if the packet ends here.
-    mutating func endRemoved(_ match: TranslationMatch, _ place: FilterPlace, _ packet: borrowing SimulatedPacket)
+    mutating func endRemoved(_ match: TranslationMatch, _ place: FilterContext, _ packet: borrowing SimulatedPacket)
         -> Bool
     {
         if key.tcpFlags & TCPFlags.rst != 0 {

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -39,7 +41,7 @@ extension Simulator {
     // MARK: - As packets come
 
     /// Translates the destination. Returns false if the packet ends here.
-    mutating func translateDestination(_ place: FilterPlace, _ packet: borrowing SimulatedPacket) -> Bool {
+    mutating func translateDestination(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
         translating = TranslationProgress(view: translating.view)
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
@@ -115,7 +117,7 @@ extension Simulator {
     /// Notes a connection to the own address of a machine that other connections are redirected to. The machine's answers to both
     /// look alike, so both need a record. Returns false if the packet ends here.
     private mutating func noteDirect(
-        _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, _ packet: borrowing SimulatedPacket
+        _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard asksFloating(view, place) || asksTarget(view) else { return true }
         guard lookUp(place, packet) else { return false }
@@ -137,14 +139,14 @@ extension Simulator {
 
     /// Whether the packet goes to the own address of a machine with a floating one, and comes from where the floating one is used.
     /// The machine's answers have to keep its own address. All else that it sends there gets the floating one, without state.
-    private mutating func asksFloating(_ view: UnsafePointer<TranslationView>, _ place: FilterPlace) -> Bool {
+    private mutating func asksFloating(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
         guard view.pointee.floatingCount > 0, hasPorts || isICMP else { return false }
         let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipDestination)
         verdict.mask.includeDestination(prefix: isInternal ? 128 : rounded(bits, key.ipDestination.family.width))
         return isInternal && view.pointee.floating(of: key.ipDestination, port: place.inPort) != nil
     }
 
-    private mutating func redirect(to target: TargetRecord, _ place: FilterPlace) -> Bool {
+    private mutating func redirect(to target: TargetRecord, _ place: FilterContext) -> Bool {
         // Choose by the client's address, so that all its connections reach the same target.
         let hash = mix(key.ipSource.high ^ 0x5e1f, key.ipSource.low)
         let address = target.address(Int(truncatingIfNeeded: hash >> 33) % target.count)
@@ -161,7 +163,7 @@ extension Simulator {
 
     /// Translates the destination of a new connection.
     mutating func redirect(
-        to address: IPAddress, port: UInt16?, isFloating: Bool, _ why: @autoclosure () -> String, _ place: FilterPlace
+        to address: IPAddress, port: UInt16?, isFloating: Bool, _ why: @autoclosure () -> String, _ place: FilterContext
     ) -> Bool {
         guard mayBegin, translating.tuple != nil else { return refuse(.noTranslation, place) }
         if isTracing {
@@ -176,7 +178,7 @@ extension Simulator {
     }
 
     /// Gives the packet the destination that its connection has.
-    mutating func apply(_ match: TranslationMatch, _ place: FilterPlace) -> Bool {
+    mutating func apply(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
         switch match.side {
         case .original:
             setDestination(match.reply.source, port: match.reply.sourcePort)
@@ -195,7 +197,7 @@ extension Simulator {
 
     /// Translates the source once the egress port is known. Returns false if the packet ends here.
     mutating func translateSource(
-        _ place: FilterPlace, toward next: IPAddress, _ packet: borrowing SimulatedPacket
+        _ place: FilterContext, toward next: IPAddress, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         if isICMP, key.ipFragment != FragmentKind.later,
@@ -250,7 +252,7 @@ extension Simulator {
 
     /// Translates the source of a new connection if necessary, and proposes the connection.
     private mutating func begin(
-        _ target: TargetRecord?, _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, toward next: IPAddress
+        _ target: TargetRecord?, _ view: UnsafePointer<TranslationView>, _ place: FilterContext, toward next: IPAddress
     ) -> Bool {
         guard var tuple = translating.tuple else { return refuse(.notTranslatable, place) }
         guard mayBegin else { return refuse(.noTranslation, place) }
@@ -294,7 +296,7 @@ extension Simulator {
     }
 
     private mutating func sourceRequest(
-        _ target: TargetRecord, _ tuple: ConnectionTuple, _ place: FilterPlace, toward next: IPAddress
+        _ target: TargetRecord, _ tuple: ConnectionTuple, _ place: FilterContext, toward next: IPAddress
     ) -> SourceRequest? {
         if target.kind == .masquerade { return masquerade(tuple, target.ports, place, toward: next) }
         guard target.first.family == tuple.source.family else { return nil }
@@ -303,7 +305,7 @@ extension Simulator {
     }
 
     private mutating func masquerade(
-        _ tuple: ConnectionTuple, _ ports: PortRange, _ place: FilterPlace, toward next: IPAddress
+        _ tuple: ConnectionTuple, _ ports: PortRange, _ place: FilterContext, toward next: IPAddress
     ) -> SourceRequest? {
         let port = fabric.ports[Int(place.outPort)]
         let own = fabric.addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]
@@ -316,7 +318,7 @@ extension Simulator {
 
     private mutating func propose(
         _ original: ConnectionTuple, _ tuple: ConnectionTuple, source: IPAddress?, port: UInt16?, _ why: String,
-        _ place: FilterPlace
+        _ place: FilterContext
     ) -> Bool {
         var reply = tuple.reversed
         if let source {
@@ -333,7 +335,7 @@ extension Simulator {
     }
 
     /// Gives the packet the source that its connection has.
-    private mutating func finish(_ match: TranslationMatch, _ place: FilterPlace) -> Bool {
+    private mutating func finish(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
         switch match.side {
         case .original: setSource(match.reply.destination, port: match.reply.destinationPort)
         case .reply: setSource(match.original.destination, port: match.original.destinationPort)
@@ -369,7 +371,7 @@ extension Simulator {
     ///
     /// - Parameter isLate: whether only the source is left to translate. A connection that redirects the packet then doesn't count.
     mutating func lookUp(
-        _ place: FilterPlace, _ packet: borrowing SimulatedPacket, isLate: Bool = false
+        _ place: FilterContext, _ packet: borrowing SimulatedPacket, isLate: Bool = false
     ) -> Bool {
         if translating.isLookedUp { return true }
         translating.isLookedUp = true
@@ -438,7 +440,7 @@ extension Simulator {
     }
 
     private mutating func use(
-        _ original: ConnectionTuple, _ reply: ConnectionTuple, isNew: Bool, isReturn: Bool, _ place: FilterPlace
+        _ original: ConnectionTuple, _ reply: ConnectionTuple, isNew: Bool, isReturn: Bool, _ place: FilterContext
     ) {
         var use = TranslationUse(
             zone: place.device, original: original, reply: reply, isNew: isNew, isReturn: isReturn)
@@ -450,16 +452,9 @@ extension Simulator {
         verdict.translations.append(use)
     }
 
-    mutating func refuse(_ reason: DropReason, _ place: FilterPlace) -> Bool {
+    mutating func refuse(_ reason: DropReason, _ place: FilterContext) -> Bool {
         verdict.isCacheable = false
         drop(reason, at: place.inPort)
         return false
     }
-
-}
-
-/// Form of ICMP queries in translators' tuples.
-package enum TranslationForm {
-    /// Marks an ICMP query's type in the place of a port.
-    static let query: UInt16 = 0x8000
 }

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
 /// ICMP errors about translated packets. Each side gets the packet quoted in the form that it knows.
 extension Simulator {
     /// Sends an error to the sender of the packet that it quotes, and quotes that packet as it was sent (RFC 5508 section 4).
-    mutating func translateError(_ view: UnsafePointer<TranslationView>, _ place: FilterPlace) -> Bool {
+    mutating func translateError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
         verdict.isCacheable = false
         guard let quoted else { return true }
         guard let asked = translatorForm(of: quoted) else { return true }
@@ -45,7 +47,7 @@ extension Simulator {
         return true
     }
 
-    mutating func finishError(_ view: UnsafePointer<TranslationView>, _ place: FilterPlace) {
+    mutating func finishError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
         if let quote = translating.errorQuote {
             set(quoted: quote)

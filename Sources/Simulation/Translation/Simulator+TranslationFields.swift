@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Topology
 import Wire
 
@@ -54,7 +55,7 @@ extension Simulator {
         verdict.edit = edit
     }
 
-    mutating func noteTranslation(_ text: String, _ place: FilterPlace) {
+    mutating func noteTranslation(_ text: String, _ place: FilterContext) {
         noteDevice("nat", fabric.routerPaths[Int(fabric.ports[Int(place.inPort)].device)], text)
     }
 

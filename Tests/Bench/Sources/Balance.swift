@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import CCount
+import Fabric
 import FlowState
+import FlowTables
 import Linux
 import Simulation
 import TestSupport
@@ -59,7 +61,7 @@ extension SimulateCommand {
         topology.routers[router]?.translation.virtual = virtual
         let fabric = Fabric(topology, localHost: "h1")
         guard let index = fabric.port(path) else { throw ValidationError("the port is not in the fabric") }
-        let inner = Simulation.Tag.port(PortPath(device: router, name: "a"))
+        let inner = Wire.Tag.port(PortPath(device: router, name: "a"))
         var all: [Double] = []
         for _ in 0..<rounds {
             let state = StateTable()

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import CCount
+import Fabric
 import FlowState
+import FlowTables
 import Foundation
 import Linux
 import Simulation
@@ -73,8 +75,8 @@ extension SimulateCommand {
         let ways = [
             ("one", UplinkRoute(gateways: [IPAddress(IPv4Address(bits: 0x6440_0101))], metric: 1)),
             ("two", UplinkRoute(gateways: [IPAddress(IPv4Address(bits: 0x6440_0201))], metric: 1)),
-        ].map { (Simulation.Tag.port(PortPath(device: router, name: $0.0)), $0.1) }
-        let tag = Simulation.Tag.router(router)
+        ].map { (Wire.Tag.port(PortPath(device: router, name: $0.0)), $0.1) }
+        let tag = Wire.Tag.router(router)
         let before = resident()
         var began = monotonicNanoseconds()
         var learned = LearnedRoutes()
@@ -132,7 +134,7 @@ extension SimulateCommand {
         let began = monotonicNanoseconds()
         for network in networks {
             var newEntries = NewLogEntries()
-            _ = table.learn(RouteKey(network, port: Simulation.Tag(bits: 7)), route, now: 1, newEntries: &newEntries)
+            _ = table.learn(RouteKey(network, port: Wire.Tag(bits: 7)), route, now: 1, newEntries: &newEntries)
         }
         say("routes.\(count).rows", Double(monotonicNanoseconds() - began) / 1e9, "s")
         say("routes.\(count).rows.memory", Double(resident() - before) / 1_048_576, "MiB")
@@ -141,8 +143,8 @@ extension SimulateCommand {
 
 /// All neighbors are known.
 private final class RoutersThere: FlowStateView {
-    func port(of mac: MACAddress, vlan: UInt16, bridge: Simulation.Tag) -> Simulation.Tag? { nil }
-    func neighbor(_ address: IPAddress, port: Simulation.Tag) -> NeighborState {
+    func port(of mac: MACAddress, vlan: UInt16, bridge: Wire.Tag) -> Wire.Tag? { nil }
+    func neighbor(_ address: IPAddress, port: Wire.Tag) -> NeighborState {
         .at(MACAddress(bits: 0x0e00_0000_0301))
     }
 }

@@ -2,7 +2,9 @@
 import Agent
 import ArgumentParser
 import CCount
+import Fabric
 import FlowState
+import FlowTables
 import Foundation
 import Linux
 import Manifest
@@ -50,7 +52,7 @@ struct SimulateCommand: ParsableCommand {
                 source: IPAddress(IPv4Address(bits: 0x0a00_0000 | UInt32(number & 0xffff))),
                 destination: IPAddress(IPv4Address(bits: 0xc633_6401)), sourcePort: UInt16(1024 + number >> 16),
                 destinationPort: 443, ipProtocol: IPProtocol.tcp)
-            table.note(tuple, zone: Simulation.Tag(bits: 5), flags: 2, now: 1)
+            table.note(tuple, zone: Wire.Tag(bits: 5), flags: 2, now: 1)
         }
         let took = monotonicNanoseconds() - began
         let bytes = Double(resident() - before) / Double(table.count)
@@ -208,8 +210,8 @@ extension SimulateCommand {
 
 /// Every neighbor is known: what is measured is the way, not the asking.
 private final class KnownNeighbors: FlowStateView {
-    func port(of mac: MACAddress, vlan: UInt16, bridge: Simulation.Tag) -> Simulation.Tag? { nil }
-    func neighbor(_ address: IPAddress, port: Simulation.Tag) -> NeighborState {
+    func port(of mac: MACAddress, vlan: UInt16, bridge: Wire.Tag) -> Wire.Tag? { nil }
+    func neighbor(_ address: IPAddress, port: Wire.Tag) -> NeighborState {
         .at(MACAddress(bits: 0x0e00_0000_0301))
     }
 }

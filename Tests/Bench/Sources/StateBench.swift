@@ -2,10 +2,10 @@
 import ArgumentParser
 import CLinux
 import FlowState
+import FlowTables
 import Foundation
 import Gossip
 import Linux
-import Simulation
 import Synchronization
 import Wire
 
@@ -21,7 +21,7 @@ private final class BenchNode: Sendable {
 
     /// When connections became known: nanoseconds by source port.
     final class Heard: Sendable {
-        let times = Mutex<[Simulation.Tag: UInt64]>([:])
+        let times = Mutex<[Wire.Tag: UInt64]>([:])
         let isCounting = Atomic<Bool>(false)
     }
 
@@ -68,7 +68,7 @@ struct StateCommand: ParsableCommand {
     @Option(help: "Seconds at ten thousand new connections a second.") var seconds = 3
     @Option var rounds = 3
 
-    private static let zone = Simulation.Tag(bits: 5)
+    private static let zone = Wire.Tag(bits: 5)
 
     private func tuple(_ number: Int) -> ConnectionTuple {
         ConnectionTuple(
@@ -160,8 +160,8 @@ struct StateCommand: ParsableCommand {
     /// - Returns: when each was opened, how long it took, and the CPU that `open` and `answer` took of this thread, seconds.
     private func pace(
         _ total: Int, open: (ConnectionTuple, UInt64) -> Void, answer: (ConnectionTuple, UInt64) -> Void
-    ) -> (sent: [Simulation.Tag: UInt64], took: Double, busy: Double) {
-        var sent: [Simulation.Tag: UInt64] = [:]
+    ) -> (sent: [Wire.Tag: UInt64], took: Double, busy: Double) {
+        var sent: [Wire.Tag: UInt64] = [:]
         sent.reserveCapacity(total)
         var busy = 0.0
         let began = monotonicNanoseconds()
@@ -248,7 +248,7 @@ struct StateCommand: ParsableCommand {
         let table = StateTable()
         let writer = try JournalWriter(table, path: path, say: { _ in })
         let bytes = source.allRows(now: monotonicNanoseconds())
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         let began = monotonicNanoseconds()
         try table.merge(bytes, now: began, &news)
         try wait(60) { writer.status.written >= rows }

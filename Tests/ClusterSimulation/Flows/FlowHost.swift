@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
-import Simulation
 import Synchronization
 import Topology
 import Wire
@@ -36,7 +37,7 @@ final class FlowNode {
 
     init(
         _ host: FlowHost, topology: Topology, peers: [String: PeerID], clock: @escaping @Sendable () -> UInt64,
-        wall: UInt64, seed: UInt64, lifetimes: [Simulation.Tag: ConnectionLifetimes]
+        wall: UInt64, seed: UInt64, lifetimes: [Wire.Tag: ConnectionLifetimes]
     ) {
         let notes = Notes()
         self.notes = notes

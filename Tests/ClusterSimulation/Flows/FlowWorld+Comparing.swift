@@ -2,8 +2,8 @@
 import Agent
 import FlowState
 import Gossip
-import Simulation
 import Synchronization
+import Wire
 
 extension FlowWorld {
     func ask(_ host: Int, _ peer: PeerID, isFull: Bool) {
@@ -48,7 +48,7 @@ extension FlowWorld {
 
     private func merge(_ rows: [UInt8], at host: Int) {
         guard let node = hosts[host].node else { return }
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try? node.table.merge(rows, now: now, &news)
         if !news.isEmpty { node.notes.messages.withLock { $0.append(.invalidate(news)) } }
         settle(host)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import FlowState
-import Simulation
+import FlowTables
 import Wire
 
 extension FlowWorld {
@@ -9,7 +9,7 @@ extension FlowWorld {
     func difference() -> String? {
         struct Known: Hashable {
             var tuple: ConnectionTuple
-            var zone: Simulation.Tag
+            var zone: Wire.Tag
             var isTranslation: Bool
         }
         var views: [(host: FlowHost, rows: [Known: (stamp: UInt64, life: ConnectionLife)])] = []

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
-import Simulation
 import Synchronization
 import TestSupport
 import Topology
@@ -174,7 +175,7 @@ package final class FlowWorld {
     /// How long a connection is known after its last packet, at most.
     static let longest = 40 * second
 
-    private var lifetimes: [Simulation.Tag: ConnectionLifetimes] {
+    private var lifetimes: [Wire.Tag: ConnectionLifetimes] {
         var lifetimes = ConnectionLifetimes()
         lifetimes.tcpEstablished = FlowWorld.longest
         lifetimes.tcpOpening = 20 * FlowWorld.second
@@ -350,7 +351,7 @@ package final class FlowWorld {
         one.node = node
         one.datapath.now = now
         if let journal = one.journal, !bugs.contains(.beginsEmpty) {
-            var news: Set<Simulation.Tag> = []
+            var news: Set<Wire.Tag> = []
             var ends: [Int] = []
             let older = bugs.contains(.journalKeepsAge) ? 0 : now - journal.at
             try? node.table.read(journal.rows, older: older, now: now, &news, &ends)

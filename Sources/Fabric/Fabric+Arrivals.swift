@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+
+extension Fabric {
+    /// The port with a tunnel key, if it is bound to an interface on any host.
+    package func boundPort(ofKey key: UInt32) -> PortIndex? {
+        guard let port = port(ofKey: key) else { return nil }
+        let attachment = ports[Int(port.value)].attachment
+        return attachment == .local || attachment == .remote ? port : nil
+    }
+
+    /// Stands for all tagged VLANs in ``arrivals``.
+    package static let anyTag: UInt16 = 0xffff
+
+    /// Tunnel keys and VLANs that may arrive for ports of this host, one entry for each flow that is needed. Keys of ports come
+    /// with and without a tag, flood keys with the VLANs of local ports. VLAN 0 is untagged.
+    package var arrivals: [(key: UInt32, vlan: UInt16)] {
+        var list: [(key: UInt32, vlan: UInt16)] = []
+        for port in ports where port.attachment == .local {
+            list.append((port.tunnelKey, 0))
+            list.append((port.tunnelKey, Fabric.anyTag))
+        }
+        // If multicast goes only to members, the first packet of each group has to be decided.
+        for bridge in bridges where !bridge.snoopsMulticast {
+            var vlans: Set<UInt16> = []
+            for offset in 0..<Int(bridge.floodPortCount) {
+                let port = ports[Int(floodPorts[Int(bridge.floodPortStart) + offset])]
+                guard port.attachment == .local else { continue }
+                if port.vlan != PortRecord.noVLAN { vlans.insert(port.vlan) }
+                if !bridge.isVLANAware { vlans.insert(Fabric.anyTag) }
+                guard port.vlanKind == .trunk, port.trunkSet >= 0 else { continue }
+                for id in 1..<4095 where trunkSets[Int(port.trunkSet) + id / 64] >> UInt64(id % 64) & 1 == 1 {
+                    vlans.insert(UInt16(id))
+                }
+            }
+            for vlan in vlans.sorted() { list.append((bridge.floodKey, vlan)) }
+        }
+        return list
+    }
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+import Synchronization
+import Topology
+import Wire
+
+/// A topology compiled for one host: flat arrays of plain records, indices instead of names, hash tables and tries for lookups.
+/// Immutable and shared by all packet threads. ``Simulator`` reads it without reference counting and without locks.
+///
+/// A small change patches a copy of the previous fabric's tables, so that its cost depends on what it touches. Ports keep their
+/// indices then: such fabrics form a lineage.
+package final class Fabric: Sendable {
+    /// The topology that this was compiled from.
+    package let topology: Topology
+    /// The host that this was compiled for.
+    package let localHost: String
+    /// Identifies the lineage. Fabrics of one lineage give a port the same index.
+    package let lineage: UInt64
+    package let tables: FabricTables
+    /// Routes learned by the routing daemons of uplinks.
+    package let learned: LearnedRoutes
+
+    /// Compiles a topology that has no ``Topology/problems()``.
+    ///
+    /// - Parameter learned: routes learned by the routing daemons of uplinks.
+    package init(_ topology: Topology, localHost: String, learned: LearnedRoutes = LearnedRoutes()) {
+        self.topology = topology
+        self.learned = learned
+        self.localHost = localHost
+        lineage = Fabric.nextLineage.wrappingAdd(1, ordering: .relaxed).newValue
+        tables = FabricTables(topology, localHost: localHost)
+    }
+
+    /// Compiles a topology by patching the fabric of an earlier one, or from scratch if too much differs.
+    ///
+    /// - Parameter difference: everything that differs between `previous.topology` and `topology`. It may name more than that.
+    package init(_ topology: Topology, after previous: Fabric, _ difference: TopologyDifference) {
+        self.topology = topology
+        localHost = previous.localHost
+        learned = previous.learned
+        if let patched = FabricTables(patching: previous, to: topology, difference) {
+            lineage = previous.lineage
+            tables = patched
+        } else {
+            lineage = Fabric.nextLineage.wrappingAdd(1, ordering: .relaxed).newValue
+            tables = FabricTables(topology, localHost: localHost)
+        }
+    }
+
+    /// The same topology with other learned routes.
+    package init(_ fabric: Fabric, learned: LearnedRoutes) {
+        topology = fabric.topology
+        localHost = fabric.localHost
+        lineage = fabric.lineage
+        tables = fabric.tables
+        self.learned = learned
+    }
+
+    private static let nextLineage = Atomic<UInt64>(0)
+
+    package func port(_ path: PortPath) -> PortIndex? { tables.index(of: path).map(PortIndex.init) }
+    /// The port with a tag, in this snapshot.
+    package func port(_ tag: Tag) -> PortIndex? { tables.indexOfTag.first(tag.bits).map(PortIndex.init) }
+    package func path(_ port: PortIndex) -> PortPath { portPaths[Int(port.value)] }
+    package func tag(_ port: PortIndex) -> Tag { ports[Int(port.value)].tag }
+    package func tag(_ host: HostIndex) -> Tag { hosts[Int(host.value)].tag }
+    /// Other hosts that this one has a tunnel to.
+    package var reachableHosts: [HostIndex] {
+        hosts.indices.filter { hosts[$0].isReachable }.map { HostIndex(Int32($0)) }
+    }
+    /// The exterior ports that are bound to this host, in order of name.
+    package var localPorts: [PortIndex] {
+        topology.ports.bound(to: localHost).values.flatMap(\.self).sorted().compactMap(port)
+    }
+    /// Number of compiled rule lists: chains, translations and security groups.
+    package var compiledChains: Int { tables.policy.programs.count { $0 != nil } }
+    /// Whether a trunk port carries a VLAN. VLAN 0 is the untagged network.
+    @inline(__always)
+    package func trunkCarries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
+        if port.vlan == vlan { return true }
+        // The untagged network has no tag on a trunk: only a trunk that has it as its native VLAN carries it.
+        if vlan == 0 { return false }
+        if port.trunkSet < 0 { return true }
+        return trunkSets[Int(port.trunkSet) + Int(vlan) / 64] >> UInt64(vlan % 64) & 1 == 1
+    }
+    package func name(_ host: HostIndex) -> String { hostNames[Int(host.value)] }
+}
+
+/// Short names for the tables that the simulation reads.
+extension Fabric {
+    @inline(__always) package var ports: [PortRecord] { tables.ports }
+    @inline(__always) package var portPaths: PagedArray<PortPath> { tables.portPaths }
+    @inline(__always) package var addresses: [InterfaceAddress] { tables.addresses }
+    @inline(__always) package var bridges: [BridgeRecord] { tables.bridges }
+    @inline(__always) package var bridgePaths: [DevicePath] { tables.bridgePaths }
+    @inline(__always) package var floodPorts: [Int32] { tables.floodPorts }
+    @inline(__always) package var floodHosts: [FloodHost] { tables.floodHosts }
+    @inline(__always) package var routers: [RouterRecord] { tables.routers }
+    @inline(__always) package var routerPaths: [DevicePath] { tables.routerPaths }
+    @inline(__always) package var hosts: [HostRecord] { tables.hosts }
+    @inline(__always) package var hostNames: [String] { tables.hostNames }
+    @inline(__always) package var trunkSets: [UInt64] { tables.trunkSets }
+    @inline(__always) package var routing: RoutingTable { tables.routing }
+
+    /// The bridge port that leads to a declared MAC; -1: the topology doesn't declare the MAC.
+    @inline(__always)
+    package func station(bridge: Int32, vlan: UInt16, mac: MACAddress) -> Int32 { tables.station(bridge, vlan, mac) }
+
+    /// The location and MAC of an address that the topology declares.
+    @inline(__always)
+    package func neighbor(bridge: Int32, vlan: UInt16, address: IPAddress) -> Neighbor? {
+        tables.neighbor(bridge, vlan, address)
+    }
+}

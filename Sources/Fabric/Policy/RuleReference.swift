@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+
+/// A rule of a compiled rule list, in one ``Fabric``.
+package struct RuleReference: Sendable, Hashable {
+    package var chain: Int32
+    /// Position of the rule in the list.
+    package var rule: Int32
+
+    package init(chain: Int32, rule: Int32) { (self.chain, self.rule) = (chain, rule) }
+}
+
+/// A rule and its list as users know them.
+package struct RuleName: Sendable, Hashable {
+    /// The list, as in `chain acme/web`, `nat acme/edge` or `group acme/web`.
+    package var list: String
+    package var rule: String
+    package var text: String
+}
+
+extension Fabric {
+    /// The chain and id of a rule, in this snapshot.
+    package func rule(_ reference: RuleReference) -> (chain: DevicePath, id: String)? {
+        guard let path = tables.policy.path(reference.chain), let rules = topology.chains[path]?.rules,
+            rules.indices.contains(Int(reference.rule))
+        else { return nil }
+        return (path, rules[Int(reference.rule)].id)
+    }
+
+    /// The list and name of a rule as users know them, in this snapshot.
+    package func name(of reference: RuleReference) -> RuleName? {
+        guard let path = tables.policy.path(reference.chain) else { return nil }
+        let place = Int(reference.rule)
+        switch tables.policy.kind(reference.chain) {
+        case .chain:
+            guard let rules = topology.chains[path]?.rules, rules.indices.contains(place) else { return nil }
+            return RuleName(list: "chain \(path)", rule: rules[place].id, text: rules[place].description)
+        case .translation:
+            guard let translation = topology.routers[path]?.translation, let rule = translation.rule(place) else {
+                return nil
+            }
+            return RuleName(list: "\(rule.list) \(path)", rule: rule.id, text: rule.text)
+        case .security(let rules):
+            guard rules.indices.contains(place) else { return nil }
+            let parts = rules[place].split(separator: ":", maxSplits: 1)
+            return RuleName(
+                list: "group \(path)", rule: parts.first.map(String.init) ?? "",
+                text: parts.dropFirst().first.map { String($0.drop { $0 == " " }) } ?? "")
+        }
+    }
+}

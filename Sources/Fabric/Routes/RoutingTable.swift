@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// A compiled route.
+package struct RouteRecord: Sendable {
+    /// The fate of packets that take the route.
+    package enum Action: UInt8, Sendable {
+        /// Out of `port`, to `gateway`, or to the destination itself when the gateway is all zeros.
+        case forward
+        /// The router's own address.
+        case local
+        /// A network's broadcast or network address: never forwarded (RFC 2644).
+        case broadcast
+        case blackhole
+        case reject
+    }
+
+    package var action: Action
+    /// Length of the source prefix; 0 matches every source.
+    package var sourceLength: UInt8
+    package var weight: UInt16
+    /// Outgoing port, or for `local` the port that owns the address.
+    package var port: Int32
+    package var source: IPAddress
+    package var gateway: IPAddress
+    /// Identifies the route where flows are shared among routes of equal cost. The same on every host.
+    package var identity: UInt64
+}
+
+extension RouteRecord {
+    /// The route by a learned next hop, whose uplink is `port`.
+    package init(_ nextHop: LearnedNextHop, port: Int32) {
+        self.init(
+            action: .forward, sourceLength: 0, weight: 0, port: port,
+            source: IPAddress(high: 0, low: 0, family: nextHop.gateway.family), gateway: nextHop.gateway,
+            identity: nextHop.identity)
+    }
+}
+
+/// Longest-prefix-match tries of all routers, in flat arrays. They are path-compressed, so that a lookup visits few nodes.
+///
+/// Lookups are **precise**: they return how many leading bits of the destination decided. A flow has to match only these.
+package struct RoutingTable: Sendable {
+    private struct Node {
+        var prefix: IPAddress
+        var length: Int32
+        var child0: Int32 = -1
+        var child1: Int32 = -1
+        var routeStart: Int32 = 0
+        var routeCount: Int32 = 0
+    }
+
+    /// A lookup's result.
+    package struct Match: Sendable {
+        /// Routes of the winning prefix, best first; empty when there is none.
+        package var routes: Range<Int>
+        /// Length of the winning prefix.
+        package var prefixLength: Int
+        /// Number of leading bits of the destination that decided. All destinations with these bits have the same result.
+        package var bits: Int
+    }
+
+    private var nodes: [Node] = []
+    package private(set) var routes: [RouteRecord] = []
+    /// Number of nodes and routes, including unused ones.
+    var size: Int { nodes.count + routes.count }
+
+    /// Adds a router's routes of one family and returns the root to look up from; -1 when there are none.
+    mutating func add(_ entries: [(prefix: Prefix, route: RouteRecord)], family: AddressFamily) -> Int32 {
+        var byPrefix: [Prefix: [RouteRecord]] = [:]
+        for entry in entries { byPrefix[entry.prefix, default: []].append(entry.route) }
+        if byPrefix.isEmpty { return -1 }
+        let sorted = byPrefix.keys.sorted()
+        return build(sorted[...], byPrefix)
+    }
+
+    /// Builds the trie of a run of sorted prefixes: the node is their longest common prefix.
+    private mutating func build(_ run: ArraySlice<Prefix>, _ routesOf: [Prefix: [RouteRecord]]) -> Int32 {
+        guard let first = run.first, let last = run.last else { return -1 }
+        var length = min(first.length, last.length, first.address.commonPrefix(last.address))
+        for prefix in run { length = min(length, prefix.length) }
+        let index = Int32(nodes.count)
+        nodes.append(Node(prefix: first.address.masked(length), length: Int32(length)))
+        var rest = run
+        if first.length == length {
+            let list = (routesOf[first] ?? []).sorted {
+                ($1.sourceLength, $0.weight, $0.identity) < ($0.sourceLength, $1.weight, $1.identity)
+            }
+            nodes[Int(index)].routeStart = Int32(routes.count)
+            nodes[Int(index)].routeCount = Int32(list.count)
+            routes += list
+            rest = run.dropFirst()
+        }
+        let split = rest.firstIndex { $0.address.bit(length) == 1 } ?? rest.endIndex
+        let zero = build(rest[rest.startIndex..<split], routesOf)
+        let one = build(rest[split..<rest.endIndex], routesOf)
+        nodes[Int(index)].child0 = zero
+        nodes[Int(index)].child1 = one
+        return index
+    }
+
+    /// Finds the longest prefix that holds `address`.
+    @inline(__always)
+    package func lookup(_ address: IPAddress, root: Int32) -> Match {
+        var match = Match(routes: 0..<0, prefixLength: 0, bits: 0)
+        var at = root
+        while at >= 0 {
+            let node = nodes[Int(at)]
+            let length = Int(node.length)
+            let common = address.commonPrefix(node.prefix)
+            if common < length {
+                match.bits = common + 1
+                break
+            }
+            match.bits = length
+            if node.routeCount > 0 {
+                match.routes = Int(node.routeStart)..<Int(node.routeStart &+ node.routeCount)
+                match.prefixLength = length
+            }
+            if node.child0 < 0, node.child1 < 0 { break }
+            match.bits = length + 1
+            at = address.bit(length) == 0 ? node.child0 : node.child1
+        }
+        return match
+    }
+
+    /// Finds the longest prefix below `length` bits that holds `address` and has routes. Needed when the packet can't take any
+    /// route of the longer prefix.
+    package func lookupShorter(_ address: IPAddress, root: Int32, than length: Int) -> Match {
+        var match = Match(routes: 0..<0, prefixLength: -1, bits: 0)
+        var at = root
+        while at >= 0 {
+            let node = nodes[Int(at)]
+            guard Int(node.length) < length, address.commonPrefix(node.prefix) >= Int(node.length) else { break }
+            if node.routeCount > 0 {
+                match.routes = Int(node.routeStart)..<Int(node.routeStart + node.routeCount)
+                match.prefixLength = Int(node.length)
+            }
+            at = address.bit(Int(node.length)) == 0 ? node.child0 : node.child1
+        }
+        return match
+    }
+}

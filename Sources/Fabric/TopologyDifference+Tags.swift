@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+extension TopologyDifference {
+    /// The tags of everything that differs. Flows with one of them have to be decided again.
+    public func tags(from old: Topology, to new: Topology) -> Set<Tag> {
+        var tags: Set<Tag> = []
+        for path in bridges {
+            tags.insert(.bridge(path))
+            // An outbound filter of the bridge changes how its floods are decided.
+            tags.insert(.flood(bridge: .bridge(path)))
+        }
+        for name in hosts { tags.insert(.host(name)) }
+        for path in chains { tags.insert(.chain(path)) }
+        for path in addressGroups { tags.insert(.addressGroup(path)) }
+        tags.formUnion(securityTags(from: old, to: new))
+        tags.formUnion(serviceTags(from: old, to: new))
+        if !mirrors.isEmpty { tags.formUnion(mirrorTags(from: old, to: new)) }
+        if !zones.isEmpty {
+            for name in Set(old.hosts.keys).union(new.hosts.keys) { tags.insert(.host(name)) }
+        }
+        for (router, prefixes) in routes {
+            for prefix in prefixes { Self.insertRouteTag(prefix, router: .router(router), &tags) }
+        }
+        // A changed port also affects its MAC, its addresses, the floods that it takes part in and its router's networks. Links
+        // carry all of that to other bridges.
+        let linkedBridges = LinkedBridges(old, new)
+        for path in routers {
+            tags.insert(.router(path))
+            // Changed translations also change which addresses the router answers ARP for and accepts as its own.
+            let (was, now) = (old.routers[path]?.translation.answered, new.routers[path]?.translation.answered)
+            guard was ?? [] != now ?? [] else { continue }
+            for address in (was ?? []).symmetricDifference(now ?? []) {
+                Self.insertRouteTag(Prefix(address, length: address.family.width), router: .router(path), &tags)
+            }
+            for port in old.ports(of: path) + new.ports(of: path) {
+                for bridge in linkedBridges.bridges(near: port) { tags.insert(.stations(bridge: .bridge(bridge))) }
+            }
+        }
+        // Replies of pool members are recognized by address, and datagrams leave a member that is set down.
+        for path in routersOfPools(old, new) { tags.insert(.router(path)) }
+        for path in hairpinBridges(old, new) { tags.insert(.stations(bridge: .bridge(path))) }
+        for path in ports {
+            tags.insert(.port(path))
+            for port in [old.ports[path], new.ports[path]].compactMap(\.self) {
+                if port.kind == .router {
+                    for address in port.addresses {
+                        Self.insertRouteTag(address.network, router: .router(path.device), &tags)
+                    }
+                    // A router's ports decide whether a static route is usable, and which port it leaves by.
+                    for topology in [old, new] {
+                        for route in topology.routers[path.device]?.routes ?? [] where route.mayLeave(by: path) {
+                            Self.insertRouteTag(route.destination, router: .router(path.device), &tags)
+                        }
+                    }
+                }
+                for bridge in linkedBridges.bridges(near: port) {
+                    tags.insert(.flood(bridge: .bridge(bridge)))
+                    tags.insert(.stations(bridge: .bridge(bridge)))
+                }
+            }
+        }
+        return tags
+    }
+
+    /// Routers that balance a pool whose members, their configured states or monitoring changed.
+    func routersOfPools(_ old: Topology, _ new: Topology) -> Set<DevicePath> {
+        let moved = pools.filter { old.pools[$0]?.places != new.pools[$0]?.places }
+        if moved.isEmpty { return [] }
+        var found: Set<DevicePath> = []
+        for topology in [old, new] {
+            for router in topology.routers.values where moved.contains(where: router.balances) {
+                found.insert(router.path)
+            }
+        }
+        return found
+    }
+
+    static func insertRouteTag(_ prefix: Prefix, router: Tag, _ tags: inout Set<Tag>) {
+        if prefix.length >= Tag.routeBits(prefix.family) {
+            tags.insert(.routes(router: router, near: prefix.address))
+            tags.insert(.wideRoutes(router: router))
+        } else {
+            tags.insert(.routes(router: router))
+        }
+    }
+}
+
+extension Route {
+    /// Whether a change of the port may affect the route.
+    fileprivate func mayLeave(by port: PortPath) -> Bool {
+        switch nextHop {
+        case .port(let own): own == port
+        case .gateway(_, let via): via == nil || via == port
+        case .blackhole, .reject: false
+        }
+    }
+}

@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+/// Compiled translations of a router: plain pointers into memory that its ``TranslationProgram`` owns.
+package struct TranslationView {
+    /// Indices of the compiled chains for destinations, as packets arrive, and for sources, as they leave.
+    package var destinationChain: Int32
+    package var sourceChain: Int32
+    /// Targets of the chains' rules.
+    package var targets: UnsafePointer<TargetRecord>
+    /// Floating addresses, sorted by address and by target.
+    var floatingByAddress: UnsafePointer<FloatingRecord>
+    var floatingByTarget: UnsafePointer<FloatingRecord>
+    package var floatingCount: Int
+    /// Addresses that answers are sent to: external ones and the router's own.
+    package var returns: AddressGroupView
+    /// Servers that connections are redirected to. Their answers need another source address.
+    package var redirected: AddressGroupView
+    /// The same servers, and machines with floating addresses.
+    package var internalAddresses: AddressGroupView
+    /// Addresses that the router answers ARP and ND for, besides its own.
+    package var answered: AddressGroupView
+    /// Sorted hashes of servers and ports that connections are redirected to, where the ports are known.
+    package var ports: UnsafePointer<UInt64>
+    var portCount: Int
+    /// Whether ``ports`` lacks some servers, because there are too many.
+    var isPortListTruncated: Bool
+}
+
+/// Target of a rule or a virtual address.
+package struct TargetRecord: Sendable {
+    /// The address that is translated, and where the new one comes from.
+    package enum Kind: UInt8, Sendable { case destination, source, masquerade, pool }
+    package var kind: Kind
+    /// Whether ports are translated as well.
+    package var hasPorts: Bool
+    /// Index of the rule in its router's list. Virtual addresses follow the rules.
+    package var rule: Int32
+    package var first: IPAddress
+    package var count: Int
+    package var ports: PortRange
+    /// First port that the rule matches, if ports are translated one to one; -1: they aren't.
+    package var base: Int32
+    /// Index of the pool; -1: none, or it doesn't exist.
+    package var pool: Int32 = -1
+}
+
+/// A floating address and the machine that has it. It is translated without state for users behind `port`, and as a redirected
+/// connection for all others, so that it works from inside as well.
+package struct FloatingRecord: Sendable {
+    package var address: IPAddress
+    package var target: IPAddress
+    /// Port of the router that users of the address are behind; -1: it doesn't exist.
+    package var port: Int32
+}
+
+/// A router's translations, compiled.
+final class TranslationProgram: @unchecked Sendable {  // written in `init` only, freed in `deinit` only
+    struct RouterPort {
+        var index: Int32
+        var name: String
+        var addresses: [InterfaceAddress]
+    }
+
+    let view: UnsafePointer<TranslationView>
+    let destinationList: ChainProgram
+    let sourceList: ChainProgram
+    private let sets: [AddressGroupProgram]
+    private let memory: [UnsafeMutableRawPointer]
+
+    init(
+        _ router: Router, _ ports: [RouterPort], chains: (destination: Int32, source: Int32),
+        group: (String) -> Int32, pool: (String) -> (index: Int32, members: [PoolMember])
+    ) {
+        let translation = router.translation
+        var targets: [TargetRecord] = []
+        var destinationLines: [ChainSource.Line] = []
+        var sourceLines: [ChainSource.Line] = []
+        var returns: Set<Prefix> = []
+        var redirected: Set<Prefix> = []
+        var internalAddresses: Set<Prefix> = []
+        var known: Set<UInt64> = []
+        // Virtual addresses take precedence over rules.
+        for (place, virtual) in translation.virtual.enumerated() {
+            let (index, members) = pool(virtual.pool)
+            for member in members {
+                redirected.insert(Prefix(member.address, length: member.address.family.width))
+                let range = member.port.map { [PortRange($0, $0)] } ?? virtual.ports.sorted()
+                if known.count > TranslationView.targetsPerRouter { continue }
+                known.formUnion(TranslationView.targets(member.address, range, virtual.ipProtocol))
+            }
+            destinationLines.append(
+                ChainSource.Line(
+                    place: translation.rules.count + place, condition: virtual.condition, action: .translate,
+                    target: Int32(targets.count)))
+            targets.append(
+                TargetRecord(
+                    kind: .pool, hasPorts: true, rule: Int32(translation.rules.count + place), first: virtual.address,
+                    count: 1, ports: PortRange(0, 0), base: -1, pool: index))
+        }
+        for (place, rule) in translation.rules.enumerated() {
+            var line = ChainSource.Line(
+                place: place, condition: rule.condition, action: .translate, target: Int32(targets.count))
+            switch rule.action {
+            case .accept:
+                line.action = .accept
+                destinationLines.append(line)
+                sourceLines.append(line)
+            case .destination(let target):
+                destinationLines.append(line)
+                targets.append(TargetRecord(target, place, rule.condition))
+                if let range = target.ports, let ip = rule.condition.ipProtocol, !ip.isInverted {
+                    for number in 0..<target.count where known.count <= TranslationView.targetsPerRouter {
+                        known.formUnion(TranslationView.targets(target.address(number), [range], ip.value))
+                    }
+                }
+                redirected.formUnion(target.prefixes)
+            case .source(let target):
+                sourceLines.append(line)
+                targets.append(TargetRecord(target, .source, place))
+                returns.formUnion(target.prefixes)
+            case .masquerade(let ports):
+                sourceLines.append(line)
+                // The address is that of the port where the packet leaves.
+                targets.append(
+                    TargetRecord(
+                        TranslationTarget(.init(high: 0, low: 0, family: .ipv4), ports: ports), .masquerade, place))
+            }
+        }
+        for port in ports {
+            for address in port.addresses {
+                returns.insert(Prefix(address.address, length: address.address.family.width))
+            }
+        }
+        let floating = translation.floating.map { entry in
+            let port = ports.first { port in
+                entry.port.map { $0 == port.name } ?? port.addresses.contains { $0.network.contains(entry.address) }
+            }
+            let width = entry.address.family.width
+            returns.insert(Prefix(entry.address, length: width))
+            internalAddresses.insert(Prefix(entry.target, length: width))
+            return FloatingRecord(address: entry.address, target: entry.target, port: port?.index ?? -1)
+        }
+        destinationList = ChainProgram(
+            ChainSource(router.path, destinationLines, group: group), tag: .router(router.path), kind: .translation)
+        sourceList = ChainProgram(
+            ChainSource(router.path, sourceLines, group: group), tag: .router(router.path), kind: .translation)
+        let programs = [
+            returns, redirected, internalAddresses.union(redirected),
+            Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
+        ].map { AddressGroupProgram(.router(router.path), $0) }
+        var memory: [UnsafeMutableRawPointer] = []
+        // Elements are plain values, so that freeing the memory is enough.
+        func keep<Element>(_ list: [Element]) -> UnsafePointer<Element> {
+            let pointer = UnsafeMutablePointer<Element>.allocate(capacity: max(1, list.count))
+            pointer.initialize(from: list, count: list.count)
+            memory.append(UnsafeMutableRawPointer(pointer))
+            return UnsafePointer(pointer)
+        }
+        let made = TranslationView(
+            destinationChain: chains.destination, sourceChain: chains.source, targets: keep(targets),
+            floatingByAddress: keep(floating.sorted { $0.address < $1.address }),
+            floatingByTarget: keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
+            floatingCount: floating.count, returns: programs[0].view, redirected: programs[1].view,
+            internalAddresses: programs[2].view, answered: programs[3].view, ports: keep(known.sorted()),
+            portCount: known.count, isPortListTruncated: known.count > TranslationView.targetsPerRouter)
+        view = keep([made])
+        sets = programs
+        self.memory = memory
+    }
+
+    deinit { for pointer in memory { pointer.deallocate() } }
+}
+
+extension TargetRecord {
+    fileprivate init(_ target: TranslationTarget, _ kind: Kind, _ place: Int) {
+        self.init(
+            kind: kind, hasPorts: true, rule: Int32(place), first: target.first, count: target.count,
+            ports: target.ports ?? .translation, base: -1)
+    }
+
+    fileprivate init(_ target: TranslationTarget, _ place: Int, _ condition: Condition) {
+        let ports = target.ports ?? PortRange(0, 0)
+        // A range that becomes a range of the same size is translated port by port.
+        var base: Int32 = -1
+        if let match = condition.destinationPorts, !match.isInverted, !condition.isInverted, match.value.count == 1,
+            let range = match.value.first, range.last - range.first == ports.last - ports.first
+        {
+            base = Int32(range.first)
+        }
+        self.init(
+            kind: .destination, hasPorts: target.ports != nil, rule: Int32(place), first: target.first,
+            count: target.count, ports: ports, base: base)
+    }
+
+    package func address(_ index: Int) -> IPAddress { first.advanced(by: index) }
+}
+
+extension TranslationTarget {
+    var prefixes: Set<Prefix> { Set((0..<count).map { Prefix(address($0), length: first.family.width) }) }
+}
+
+extension TranslationView {
+    /// Whether connections are redirected to a port of a machine.
+    package func isTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
+        if portCount == 0 { return false }
+        let wanted = TranslationView.target(address, port, ipProtocol)
+        var (low, high) = (0, portCount)
+        while low < high {
+            let middle = (low + high) / 2
+            if ports[middle] < wanted { low = middle + 1 } else { high = middle }
+        }
+        return low < portCount && ports[low] == wanted
+    }
+
+    /// Whether connections may be redirected to a port of a machine, if ``ports`` lacks some.
+    package func mayBeTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
+        isPortListTruncated || isTarget(address, port, ipProtocol)
+    }
+
+    /// Maximum number of ports in ``ports`` for one server. Servers with more have none there, and direct connections to them
+    /// aren't noted.
+    static let portsPerTarget = 64
+    /// Approximate maximum length of ``ports``. Servers beyond it are left out, too.
+    static let targetsPerRouter = 32_768
+
+    package static func targets(_ address: IPAddress, _ ranges: [PortRange], _ ipProtocol: UInt8) -> [UInt64] {
+        guard ranges.reduce(0, { $0 + Int($1.last) - Int($1.first) + 1 }) <= portsPerTarget else { return [] }
+        return ranges.flatMap { range in (range.first...range.last).map { target(address, $0, ipProtocol) } }
+    }
+
+    private static func target(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> UInt64 {
+        let kind = UInt64(port) << 16 | UInt64(ipProtocol) << 8 | UInt64(address.family.rawValue)
+        return mix(mix(address.high ^ 0xe703_7ed1_a0b4_28db, address.low ^ 0x9e37_79b9_7f4a_7c15), kind | 1 << 32)
+    }
+
+    /// Entry of a floating address.
+    package func floating(_ address: IPAddress) -> FloatingRecord? {
+        var (low, high) = (0, floatingCount)
+        while low < high {
+            let middle = (low + high) / 2
+            if floatingByAddress[middle].address < address { low = middle + 1 } else { high = middle }
+        }
+        return low < floatingCount && floatingByAddress[low].address == address ? floatingByAddress[low] : nil
+    }
+
+    /// Entry of a machine's floating address that is used behind a port of the router; `nil`: behind any port.
+    package func floating(of target: IPAddress, port: Int32?) -> FloatingRecord? {
+        var (low, high) = (0, floatingCount)
+        while low < high {
+            let middle = (low + high) / 2
+            if floatingByTarget[middle].target < target { low = middle + 1 } else { high = middle }
+        }
+        while low < floatingCount, floatingByTarget[low].target == target {
+            if port == nil || floatingByTarget[low].port == port { return floatingByTarget[low] }
+            low += 1
+        }
+        return nil
+    }
+}
+
+extension AddressGroupView {
+    /// Whether the group holds an address, and how many leading bits of the address decide that.
+    package func holds(_ address: IPAddress) -> (isMember: Bool, bits: Int) {
+        if address.family == .ipv4 {
+            let index = ipv4.find(address.high)
+            return ((index % 2 == 0) == ipv4BeginsWithMembers, ipv4.bits4(address.high, index))
+        }
+        let index = ipv6.find((address.high, address.low))
+        return ((index % 2 == 0) == ipv6BeginsWithMembers, ipv6.bits6((address.high, address.low), index))
+    }
+}
+
+/// Views of translations. They are valid as long as the ``PolicyTables`` that hold them, or a copy, exist.
+package struct TranslationViews: @unchecked Sendable {  // what they point to is never written
+    private var views: [UnsafePointer<TranslationView>?] = []
+    @inline(__always)
+    package subscript(_ index: Int) -> UnsafePointer<TranslationView>? {
+        get { views[index] }
+        set { views[index] = newValue }
+    }
+    mutating func append(_ view: UnsafePointer<TranslationView>?) { views.append(view) }
+}

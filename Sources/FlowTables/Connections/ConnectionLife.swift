@@ -1,0 +1,267 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+/// Times for which connections are known after their last packet, nanoseconds.
+public struct ConnectionLifetimes: Sendable, Equatable {
+    private static let second: UInt64 = 1_000_000_000
+
+    /// TCP until the handshake is complete.
+    package var tcpOpening = 60 * second
+    /// Open TCP connections. Longer than the two hours after which hosts send keep-alives (RFC 9293 section 3.8.4).
+    package var tcpEstablished = 8000 * second
+    /// TCP after a FIN of both sides, or after a reset of an open connection. After a FIN of one side the time is four times as
+    /// long, because the other side may still send (RFC 5382 section 5 requires at least four minutes).
+    package var tcpClosing = 60 * second
+    /// TCP that was reset before it was open.
+    package var tcpClosed = 10 * second
+    /// UDP and others without an answer.
+    package var unanswered = 30 * second
+    /// UDP with an answer (RFC 4787 section 4.3 requires at least two minutes).
+    package var udp = 180 * second
+    /// ICMP queries with an answer.
+    package var icmp = 30 * second
+    /// Other protocols with an answer.
+    package var other = 600 * second
+
+    package init() {}
+
+    /// Lifetimes from a tenant's settings, with the defaults above for the rest.
+    package init(_ settings: TenantSettings) {
+        for (lifetime, seconds) in settings.lifetimes {
+            let value = UInt64(seconds) * ConnectionLifetimes.second
+            switch lifetime {
+            case .tcpOpening: tcpOpening = value
+            case .tcpEstablished: tcpEstablished = value
+            case .tcpClosing: tcpClosing = value
+            case .tcpClosed: tcpClosed = value
+            case .unanswered: unanswered = value
+            case .udp: udp = value
+            case .icmp: icmp = value
+            case .other: other = value
+            }
+        }
+    }
+}
+
+/// Phase of a connection.
+package enum ConnectionPhase: String, Sendable, CaseIterable {
+    /// TCP: the handshake is under way.
+    case opening
+    /// TCP: the client has acknowledged the server's answer, and neither side has ended the connection. Forged senders never get
+    /// here, so their connections last a minute and not hours.
+    case open
+    /// TCP: a side has sent FIN.
+    case closing
+    /// TCP: a side has sent RST.
+    case closed
+    case unanswered
+    case answered
+}
+
+/// TCP flags that ``ConnectionLife`` keeps (RFC 9293 section 3.1).
+package enum ConnectionFlags {
+    static let fin: UInt8 = 0x01
+    static let syn: UInt8 = 0x02
+    package static let rst: UInt8 = 0x04
+    package static let ack: UInt8 = 0x10
+    /// Datagrams: the receiver's security groups drop them.
+    package static let blocked: UInt8 = 0x40
+    /// Flags that end a connection.
+    static let ends = fin | rst
+}
+
+/// State of a connection, from its packets so far.
+public struct ConnectionLife: Sendable {
+    package var ipProtocol: UInt8
+    /// TCP flags seen from the initiator, and toward it.
+    package var flags: (forward: UInt8, back: UInt8)
+    /// Whether a packet went to the initiator.
+    package var isAnswered = false
+    /// Whether another host reported the last packet. Reports are rare, so this host holds the connection a quarter longer.
+    package var isReportedByOtherHost = false
+    /// Time of the last packet, nanoseconds of the caller's clock.
+    package var used: UInt64
+    package var created: UInt64
+    /// Time of the last notification to other hosts; 0: the next packet triggers one.
+    package var lastNotified: UInt64
+
+    init(_ ipProtocol: UInt8, _ flags: UInt8, _ now: UInt64) {
+        self.ipProtocol = ipProtocol
+        self.flags = (flags, 0)
+        (used, created, lastNotified) = (now, now, now)
+    }
+
+    /// Whether only the receiver may send: no datagram of the sender was let through, and none came back.
+    var isBlocked: Bool { isMarkedBlocked && !isAnswered }
+
+    /// Whether this host's own packets show the connection as blocked.
+    var isMarkedBlocked: Bool { flags.forward & ConnectionFlags.blocked != 0 && ipProtocol != IPProtocol.tcp }
+
+    package var phase: ConnectionPhase {
+        guard ipProtocol == IPProtocol.tcp else { return isAnswered ? .answered : .unanswered }
+        let both = flags.forward | flags.back
+        if both & ConnectionFlags.rst != 0 { return .closed }
+        if both & ConnectionFlags.fin != 0 { return .closing }
+        return isAnswered && isConfirmed ? .open : .opening
+    }
+
+    /// TCP: whether the client has sent the third segment of the handshake (RFC 9293 section 3.5). Forged senders never do.
+    var isConfirmed: Bool { flags.forward & ConnectionFlags.ack != 0 }
+
+    /// TCP: whether both sides sent a FIN.
+    fileprivate var isClosedByBoth: Bool { flags.forward & flags.back & ConnectionFlags.fin != 0 }
+
+    /// Whether a packet begins another connection: a SYN of either side, on ports whose connection has ended (RFC 9293 section
+    /// 3.6.1).
+    func isOver(for flags: UInt8) -> Bool {
+        ipProtocol == IPProtocol.tcp && flags & 0x16 == ConnectionFlags.syn
+            && (self.flags.forward | self.flags.back) & ConnectionFlags.ends != 0
+    }
+
+    /// Whether a packet shows that an earlier reset was ignored, because the reset's alleged sender continues the connection.
+    /// Receivers drop late and forged resets, which lie outside their window (RFC 5961 section 3.2).
+    func isRevived(by flags: UInt8, isReturn: Bool, now: UInt64) -> Bool {
+        guard ipProtocol == IPProtocol.tcp, flags & 0x16 == ConnectionFlags.ack else { return false }
+        let own = isReturn ? self.flags.back : self.flags.forward
+        // Segments sent before the reset may arrive after it.
+        return own & ConnectionFlags.rst != 0 && now > lastNotified &+ 1_000_000_000
+    }
+
+    /// The same connection without the reset. It needs a later stamp, because hosts merge the flags of rows with the same stamp.
+    func revived(now: UInt64) -> ConnectionLife {
+        var life = self
+        life.flags.forward &= ~ConnectionFlags.rst
+        life.flags.back &= ~ConnectionFlags.rst
+        (life.used, life.isReportedByOtherHost) = (now, false)
+        return life
+    }
+
+    /// State that hosts replicate, by bit:
+    /// - 0 and 2: FIN and RST of the initiator,
+    /// - 1 and 3: FIN and RST of the other side,
+    /// - 4: a packet went to the initiator,
+    /// - 5: the client has yet to complete the TCP handshake,
+    /// - 6: no datagram was let through.
+    ///
+    /// Earlier versions neither send nor read bits 5 and 6: for them, and in their rows, an answered connection is open.
+    package var milestones: UInt8 {
+        let ends = flags.forward & ConnectionFlags.ends | (flags.back & ConnectionFlags.ends) << 1
+        let isPending = ipProtocol == IPProtocol.tcp && !isConfirmed
+        return ends | (isAnswered ? 0x10 : 0) | (isPending ? 0x20 : 0) | (isBlocked ? 0x40 : 0)
+    }
+
+    private static func forwardFlags(_ milestones: UInt8) -> UInt8 {
+        milestones & (ConnectionFlags.ends | ConnectionFlags.blocked)
+            | (milestones & 0x20 == 0 ? ConnectionFlags.ack : 0)
+    }
+
+    /// State that another host replicated.
+    init(_ ipProtocol: UInt8, milestones: UInt8, used: UInt64) {
+        self.ipProtocol = ipProtocol
+        flags = (Self.forwardFlags(milestones), milestones >> 1 & ConnectionFlags.ends)
+        isAnswered = milestones & 0x10 != 0
+        isReportedByOtherHost = true
+        (self.used, created, lastNotified) = (used, used, used)
+    }
+
+    /// Merges another host's state of the same connection.
+    mutating func merge(_ milestones: UInt8, used: UInt64) {
+        let (isBlocked, wasShared) = (flags.forward & milestones & ConnectionFlags.blocked != 0, isShared)
+        flags.forward |= Self.forwardFlags(milestones)
+        if !isBlocked { flags.forward &= ~ConnectionFlags.blocked }
+        flags.back |= milestones >> 1 & ConnectionFlags.ends
+        if milestones & 0x10 != 0 { isAnswered = true }
+        if used > self.used {
+            (self.used, isReportedByOtherHost) = (used, true)
+            lastNotified = max(lastNotified, used)
+        }
+        // Only this host knows that the connection is open: it saw the third segment, and another host the answer. The next packet
+        // notifies the others.
+        if !wasShared, phase == .open, self.milestones != milestones { lastNotified = 0 }
+    }
+
+    /// Whether all hosts should know the connection. Without an answer, only hosts where the answer may arrive know it. Otherwise a
+    /// flood of new connections would reach every host.
+    package var isShared: Bool {
+        switch phase {
+        case .opening: isAnswered
+        case .unanswered: false
+        case .open, .closing, .closed, .answered: true
+        }
+    }
+
+    /// Notes a packet, or the flags of several.
+    mutating func note(_ flags: UInt8, isReturn: Bool, now: UInt64) {
+        // Servers repeat their answer to a SYN with a forged source: that must not keep the connection alive.
+        let isRepeated = isReturn && isAnswered && phase == .opening
+        if now >= used, !isRepeated { (used, isReportedByOtherHost) = (now, false) }
+        if isReturn {
+            isAnswered = true
+            self.flags.back |= flags
+            if ipProtocol != IPProtocol.tcp { self.flags.forward &= ~ConnectionFlags.blocked }
+        } else {
+            // A single datagram that is let through clears the flag.
+            let isLetThrough = flags & ConnectionFlags.blocked == 0 && ipProtocol != IPProtocol.tcp
+            self.flags.forward = isLetThrough ? flags : self.flags.forward | flags
+        }
+    }
+}
+
+extension ConnectionLife {
+    /// Whether this known connection is replaced by another one on the same ports, which another host reports. If all hosts know
+    /// both, the later stamp wins, so that all choose the same.
+    ///
+    /// Few hosts know a connection without an answer. A host that begins or continues it elsewhere can't be sure to make its stamp
+    /// the later one. So the connection that was used last wins there.
+    ///
+    /// - Returns: `nil` if both have the same stamp.
+    func givesWay(to other: ConnectionLife, _ otherStamp: RowStamp, from stamp: RowStamp) -> Bool? {
+        switch (isShared, other.isShared) {
+        case (false, false): other.used >= used
+        case (false, true): otherStamp > stamp || other.used > used
+        case (true, false): otherStamp > stamp && other.used >= used
+        case (true, true): otherStamp == stamp ? nil : otherStamp > stamp
+        }
+    }
+}
+
+extension ConnectionLifetimes {
+    /// Expiry time on this host.
+    package func expiry(of life: ConnectionLife) -> UInt64 {
+        let lifetime = lifetime(of: life)
+        return life.used &+ (life.isReportedByOtherHost ? lifetime &+ lifetime / 4 : lifetime)
+    }
+
+    /// Expiry time on the host that keeps the connection alive. Other hosts hold it a quarter longer.
+    func end(of life: ConnectionLife) -> UInt64 { life.used &+ lifetime(of: life) }
+
+    /// Time until which the port of a translated connection is kept from others, twice the lifetime. Another host may have been
+    /// notified a quarter of the lifetime late, and holds the connection a quarter longer. The rest is for hosts that are cut off.
+    func reservation(of life: ConnectionLife) -> UInt64 { life.used &+ 2 * lifetime(of: life) }
+
+    /// Whether any host can still know a connection that was used `age` nanoseconds ago.
+    func isKnown(_ life: ConnectionLife, age: UInt64) -> Bool {
+        let lifetime = lifetime(of: life)
+        return age < lifetime + lifetime / 4
+    }
+
+    /// Time between notifications that a connection goes on: four in a lifetime.
+    func notificationInterval(of life: ConnectionLife) -> UInt64 { lifetime(of: life) / 4 }
+
+    private func lifetime(of life: ConnectionLife) -> UInt64 {
+        switch life.phase {
+        case .opening: tcpOpening
+        case .open: tcpEstablished
+        case .closing: life.isClosedByBoth ? tcpClosing : 4 * tcpClosing
+        case .closed: life.isAnswered && life.isConfirmed ? max(tcpClosed, tcpClosing) : tcpClosed
+        case .unanswered: unanswered
+        case .answered:
+            switch life.ipProtocol {
+            case IPProtocol.udp: udp
+            case IPProtocol.icmp, IPProtocol.icmpv6: icmp
+            default: other
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// State that a packet taught or confirmed.
+package enum Learned: Sendable, Hashable {
+    /// A station's MAC was seen at a port of a bridge.
+    case mac(MACAddress, vlan: UInt16, bridge: Tag, port: Tag)
+    /// The MAC of a router port's neighbor was learned.
+    case neighbor(IPAddress, mac: MACAddress, port: Tag)
+    /// A packet of a connection was forwarded in a zone. The flags are its TCP flags, or those of all packets since the last
+    /// report.
+    case connection(ConnectionTuple, zone: Tag, flags: UInt16)
+    /// A packet of a translated connection was forwarded by a router.
+    case translation(TranslationUse, flags: UInt16)
+    /// A bridge leased an address to a machine at a port, or the lease was released.
+    case lease(IPAddress, bridge: Tag, port: Tag, Lease)
+    /// A machine at a port joined a multicast group for this many seconds, unless it repeats that; 0: it left.
+    case member(GroupMember, seconds: UInt32)
+    /// The first fragment of a packet. It identifies the connection of later fragments.
+    case fragment(FragmentName, zone: Tag, tuple: ConnectionTuple)
+
+    /// Whether it belongs to a connection. Only packets begin connections and keep them alive; flows that are decided again
+    /// don't.
+    package var isOfConnection: Bool {
+        switch self {
+        case .connection, .translation, .fragment: true
+        case .mac, .neighbor, .lease, .member: false
+        }
+    }
+
+    /// The tags of verdicts that this may change.
+    package var tags: [Tag] {
+        switch self {
+        case .translation(let use, _):
+            [.translation(use.original, zone: use.zone), .translation(use.reply, zone: use.zone)]
+                + (use.isFirstDirect ? [.direct(use.original.destination, zone: use.zone)] : [])
+        // Later fragments are recognized by the pair of addresses alone.
+        case .connection(let tuple, let zone, _): [tag, .connection(tuple.pair, zone: zone)]
+        default: [tag]
+        }
+    }
+
+    /// The first of ``tags``.
+    package var tag: Tag {
+        switch self {
+        case .mac(let mac, let vlan, let bridge, _): .mac(mac, vlan: vlan, bridge: bridge)
+        case .neighbor(let address, _, let port): .neighbor(address, port: port)
+        case .connection(let tuple, let zone, _): .connection(tuple, zone: zone)
+        case .translation(let use, _): .translation(use.isReturn ? use.reply : use.original, zone: use.zone)
+        case .fragment(let name, let zone, _): .fragment(name, zone: zone)
+        case .lease(let address, let bridge, _, _): .lease(address, bridge: bridge)
+        case .member(let member, _): member.tag
+        }
+    }
+}
+
+/// State that was looked up and isn't known on this host.
+package enum MissedState: Sendable, Hashable {
+    case connection(ConnectionTuple, zone: Tag)
+    /// A translated connection, in a router's zone.
+    case translation(ConnectionTuple, zone: Tag)
+    /// The first fragment of a packet, which later fragments depend on.
+    case fragment(FragmentName, zone: Tag)
+
+    /// The tag of verdicts that change once the state is known.
+    package var tag: Tag {
+        switch self {
+        case .connection(let tuple, let zone): .connection(tuple, zone: zone)
+        case .translation(let tuple, let zone): .translation(tuple, zone: zone)
+        case .fragment(let name, let zone): .fragment(name, zone: zone)
+        }
+    }
+}
+
+extension Tag {
+    /// The port where a MAC was learned on a bridge.
+    @inlinable
+    public static func mac(_ mac: MACAddress, vlan: UInt16, bridge: Tag) -> Tag {
+        Tag(bits: mix(bridge.bits ^ 0xac00_0000_0000_0003, mac.bits << 12 | UInt64(vlan)))
+    }
+    /// The MAC of a neighbor of a router port.
+    @inlinable
+    public static func neighbor(_ address: IPAddress, port: Tag) -> Tag {
+        Tag(
+            bits: mix(
+                mix(port.bits ^ 0xa49_0000_0000_0005, address.high), address.low ^ UInt64(address.family.rawValue)))
+    }
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// A translated connection that a verdict depends on.
+package struct TranslationUse: Sendable, Hashable {
+    package var zone: Tag
+    /// Tuple of the client's packets as they reach the router.
+    package var original: ConnectionTuple
+    /// Tuple of answers as they reach the router.
+    package var reply: ConnectionTuple
+    /// Whether the connection is unknown. It begins with this packet if the packet goes on.
+    package var isNew: Bool
+    /// Whether the packet goes to the client.
+    package var isReturn: Bool
+    /// Pool member chosen for a new connection.
+    package var balance: BalanceChoice?
+    /// Whether this is the first connection to a machine's own address that the router notes. If the machine has a floating address,
+    /// its flows have to match single connections from then on.
+    package var isFirstDirect = false
+
+    package init(zone: Tag, original: ConnectionTuple, reply: ConnectionTuple, isNew: Bool, isReturn: Bool) {
+        self.zone = zone
+        self.original = original
+        self.reply = reply
+        self.isNew = isNew
+        self.isReturn = isReturn
+    }
+}
+
+/// Names the fragments of one packet (RFC 791 section 3.2, RFC 8200 section 4.5).
+package struct FragmentName: Sendable, Hashable {
+    package var source: IPAddress
+    package var destination: IPAddress
+    package var ipProtocol: UInt8
+    package var id: UInt32
+
+    package init(source: IPAddress, destination: IPAddress, ipProtocol: UInt8, id: UInt32) {
+        (self.source, self.destination, self.ipProtocol, self.id) = (source, destination, ipProtocol, id)
+    }
+}
+
+extension Tag {
+    /// Whether a router has noted connections to a machine's own address.
+    package static func direct(_ address: IPAddress, zone: Tag) -> Tag {
+        Tag(bits: mix(address.high ^ address.low ^ 0xd12e_c700_0000_0029, zone.bits))
+    }
+
+    /// The fragments of one packet in a router.
+    package static func fragment(_ name: FragmentName, zone: Tag) -> Tag {
+        let addresses = mix(name.source.high ^ name.destination.low, name.source.low &+ name.destination.high)
+        return Tag(bits: mix(addresses ^ UInt64(name.id) << 8 ^ UInt64(name.ipProtocol), zone.bits ^ 0xf4a6_0015))
+    }
+}
+
+/// Pool member chosen for a connection, and what to remember when the connection begins.
+package struct BalanceChoice: Sendable, Hashable {
+    /// The pool in its router. The choice takes one of its turns.
+    package var pool: Tag
+    /// See ``PoolMember/identity``.
+    package var member: UInt64
+    package var client: IPAddress
+    /// Time for which the client returns to the same member, seconds; 0: each connection is balanced.
+    package var seconds: UInt32
+
+    package init(pool: Tag, member: UInt64, client: IPAddress, seconds: UInt32) {
+        self.pool = pool
+        self.member = member
+        self.client = client
+        self.seconds = seconds
+    }
+}
+
+/// Form of ICMP queries in translators' tuples.
+package enum TranslationForm {
+    /// Marks an ICMP query's type in the place of a port.
+    package static let query: UInt16 = 0x8000
+}

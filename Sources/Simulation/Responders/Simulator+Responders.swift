@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import Topology
+import Wire
+
+/// Requests that a bridge answers itself.
+extension Simulator {
+    /// Answers requests to the bridge's own services, ahead of all filters but the guard. Returns true if the frame ends here.
+    mutating func respond(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) -> Bool {
+        guard let responders = fabric.tables.responders[port.device], fabric.bridges[Int(port.device)].isEnabled
+        else {
+            return false
+        }
+        // Answers depend on the bridge's routers.
+        depend(on: fabric.bridges[Int(port.device)].stationsTag)
+        // VLANs have no services.
+        verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+        guard !key.hasVLAN, port.vlan == 0 else { return false }
+        switch key.etherType {
+        case EtherType.ipv4:
+            if let program = responders.dhcp, answerDHCP(program, index, port, packet) { return true }
+            return responders.names.map { answerName($0, index, port, packet) } ?? false
+        case EtherType.ipv6:
+            if let program = responders.names, answerName(program, index, port, packet) { return true }
+            if let program = responders.dhcpv6, answerDHCPv6(program, index, port, packet) { return true }
+            return responders.advertisements.map { answerRouterSolicitation($0, index) } ?? false
+        default: return false
+        }
+    }
+
+    /// Answers a router solicitation, ahead of all filters but the guard. Returns true if the frame ends here.
+    mutating func answerRouterSolicitation(_ program: AdvertisementProgram, _ index: Int32) -> Bool {
+        verdict.mask.include(.etherDestination)
+        guard key.etherDestination == .multicast(for: .allRouters) else { return false }
+        verdict.mask.include(.ipProtocol)
+        guard key.ipProtocol == IPProtocol.icmpv6 else { return false }
+        verdict.mask.include(.ipFragment)
+        verdict.mask.include(.sourcePort)
+        guard key.ipFragment == FragmentKind.none, key.sourcePort == UInt16(ICMPv6.routerSolicitation) else {
+            return false
+        }
+        verdict.isCacheable = false
+        guard key.ipTTL == 255, let source = key.ipSource.v6, !key.etherSource.isGroup, key.etherSource != .zero else {
+            drop(.malformed, at: index)
+            return true
+        }
+        for speaker in fabric.speakers(program) {
+            if isTracing { note("ra", Int(index), "router solicitation: answered by \(speaker.source)") }
+            answer(
+                source.isUnspecified
+                    ? speaker.frame(to: .multicast(for: .allNodes), .allNodes)
+                    : speaker.frame(to: key.etherSource, source), from: index, isFromBridge: true)
+        }
+        return true
+    }
+}
