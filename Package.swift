@@ -77,7 +77,7 @@ let package = Package(
         // Floor 2: what tenants and operators draw.
         room("Topology", ["Wire", .product(name: "HashTreeCollections", package: "swift-collections")]),
         // ... and how a cluster agrees on it.
-        room("Consensus"),
+        room("Consensus", ["Wire"]),
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
@@ -106,10 +106,7 @@ let package = Package(
         // ... and how members of pools are checked, from inside their network.
         room(
             "Names",
-            [
-                "Wire", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"),
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
+            ["Wire", "FlowTables", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"), .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio")]),
         room(
             "Health",
             ["Wire", "Topology", "FlowTables", "Netlink", "TLS", "Linux", "CLinux", .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio")]),
@@ -208,7 +205,7 @@ if let fuzzer {
     package.targets.append(
         .executableTarget(
             name: "selvage-fuzz",
-            dependencies: ["Wire", "Topology", "Fabric", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath", "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport", .product(name: "NIOCore", package: "swift-nio")],
+            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath", "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport", .product(name: "NIOCore", package: "swift-nio")],
             path: "Tests/Fuzz", exclude: ["Corpus"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],
             linkerSettings: [.unsafeFlags([fuzzer, "-lstdc++"])]))

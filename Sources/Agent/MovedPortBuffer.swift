@@ -35,8 +35,7 @@ struct MovedPortBuffer {
         strays.removeAll { stray in
             guard stray.until <= now || isHere(stray.port) else { return false }
             taken.append(stray.packet)
-            let left = (ofPort[stray.port] ?? 0) - 1
-            ofPort[stray.port] = left > 0 ? left : nil
+            ofPort.countDown(stray.port)
             return true
         }
         return taken

@@ -86,8 +86,7 @@ struct NeighborQueue {
     private mutating func remove(_ query: Query) -> [Parked] {
         guard let waiting = entries.removeValue(forKey: query) else { return [] }
         queries[query.tag] = nil
-        let left = (queriesOfPort[query.port] ?? 0) - 1
-        queriesOfPort[query.port] = left > 0 ? left : nil
+        queriesOfPort.countDown(query.port)
         count -= waiting.packets.count
         return waiting.packets
     }

@@ -46,12 +46,8 @@ struct StateQueryQueue {
     }
 
     private mutating func leave(_ packet: HeldPacket) {
-        let left = (ofPort[packet.port] ?? 0) - 1
-        ofPort[packet.port] = left > 0 ? left : nil
-        for missed in packet.missed {
-            let left = (ofTag[missed.tag] ?? 0) - 1
-            ofTag[missed.tag] = left > 0 ? left : nil
-        }
+        ofPort.countDown(packet.port)
+        for missed in packet.missed { ofTag.countDown(missed.tag) }
     }
 
     /// Whether other packets wait for the same state already, so that the hosts have been queried.

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// A member of the Raft consensus (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm"). It turns
 /// inputs into effects and knows no clock, disk or network. Equal inputs give equal effects on every machine, so tests can

@@ -152,7 +152,7 @@ public struct Flow: Sendable {
     public init(key: FlowKey, mask: FlowMask, actions: [Action]) {
         // A kernel flow can't match both tagged and untagged frames, or frames of two tag protocols. So these fields always count.
         var mask = mask
-        mask.bits.words[8] |= UInt64(0x1000) << 48
+        mask.include(.hasVLAN)
         if key.hasVLAN {
             mask.include(.vlanTPID)
             mask.bits.words[9] |= UInt64(0x1000) << 16

@@ -28,8 +28,7 @@ extension Fabric {
         } else {
             return nil
         }
-        let own = (0..<Int(record.addressCount)).map { addresses[Int(record.addressStart) + $0].address }
-        return own.contains(claimed) ? source : nil
+        return tables.owns(record, claimed) ? source : nil
     }
 }
 

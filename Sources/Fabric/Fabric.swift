@@ -73,15 +73,6 @@ package final class Fabric: Sendable {
     }
     /// Number of compiled rule lists: chains, translations and security groups.
     package var compiledChains: Int { tables.policy.programs.count { $0 != nil } }
-    /// Whether a trunk port carries a VLAN. VLAN 0 is the untagged network.
-    @inline(__always)
-    package func trunkCarries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
-        if port.vlan == vlan { return true }
-        // The untagged network has no tag on a trunk: only a trunk that has it as its native VLAN carries it.
-        if vlan == 0 { return false }
-        if port.trunkSet < 0 { return true }
-        return trunkSets[Int(port.trunkSet) + Int(vlan) / 64] >> UInt64(vlan % 64) & 1 == 1
-    }
     package func name(_ host: HostIndex) -> String { hostNames[Int(host.value)] }
 }
 
@@ -100,6 +91,17 @@ extension Fabric {
     @inline(__always) package var hostNames: [String] { tables.hostNames }
     @inline(__always) package var trunkSets: [UInt64] { tables.trunkSets }
     @inline(__always) package var routing: RoutingTable { tables.routing }
+
+    @inline(__always)
+    package func addresses(of port: PortRecord) -> ArraySlice<InterfaceAddress> {
+        addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]
+    }
+
+    /// The address from which a port sends to another one: its own in the same network, or else its first of that family.
+    package func address(of port: PortRecord, toward other: IPAddress) -> IPAddress? {
+        let own = addresses(of: port)
+        return (own.first { $0.network.contains(other) } ?? own.first { $0.address.family == other.family })?.address
+    }
 
     /// The bridge port that leads to a declared MAC; -1: the topology doesn't declare the MAC.
     @inline(__always)

@@ -112,12 +112,7 @@ extension FabricTables {
     private mutating func enlist(_ index: Int32, _ port: Port) {
         let name = port.path.name
         func place(in list: [Int32]) -> Int {
-            var (low, high) = (0, list.count)
-            while low < high {
-                let middle = (low + high) / 2
-                if portPaths[Int(list[middle])].name < name { low = middle + 1 } else { high = middle }
-            }
-            return low
+            list.indices.partitionPoint { portPaths[Int(list[$0])].name < name }
         }
         if port.kind == .router {
             guard let device = indexOfRouter[port.path.device] else { return }

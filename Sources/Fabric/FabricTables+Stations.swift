@@ -16,19 +16,15 @@ extension FabricTables {
         let mac = ports[Int(owner)].mac
         let names = addresses(of: owner)
         for (place, via) in places(of: index) {
+            let slot = { StationSlot(hash: $0, vlan: place.vlan, port: via, owner: owner) }
             if station(place.bridge, place.vlan, mac) < 0 {
-                stations.insert(
-                    .init(hash: Self.hash(place.bridge, mac), vlan: place.vlan, port: via, owner: owner))
+                stations.insert(slot(Self.hash(place.bridge, mac)))
             }
             // Ports that have an address take precedence over routers that only answer for it, in whatever order they are added.
             for address in names where declared(place.bridge, place.vlan, address) == nil {
-                neighbors.insert(
-                    .init(hash: Self.hash(place.bridge, address), vlan: place.vlan, port: via, owner: owner))
+                neighbors.insert(slot(Self.hash(place.bridge, address)))
             }
-            for address in answered(by: owner) {
-                answered.insert(
-                    .init(hash: Self.hash(place.bridge, address), vlan: place.vlan, port: via, owner: owner))
-            }
+            for address in answered(by: owner) { answered.insert(slot(Self.hash(place.bridge, address))) }
         }
     }
 
@@ -39,13 +35,10 @@ extension FabricTables {
         guard let owner = old.owner(at: index) else { return }
         let mac = old.ports[Int(owner)].mac
         for (place, via) in old.places(of: index) {
-            stations.remove(Self.hash(place.bridge, mac), place.vlan) { $0.port == via && $0.owner == owner }
-            for address in old.addresses(of: owner) {
-                neighbors.remove(Self.hash(place.bridge, address), place.vlan) { $0.port == via && $0.owner == owner }
-            }
-            for address in old.answered(by: owner) {
-                answered.remove(Self.hash(place.bridge, address), place.vlan) { $0.port == via && $0.owner == owner }
-            }
+            let slot = { StationSlot(hash: $0, vlan: place.vlan, port: via, owner: owner) }
+            stations.remove(slot(Self.hash(place.bridge, mac)))
+            for address in old.addresses(of: owner) { neighbors.remove(slot(Self.hash(place.bridge, address))) }
+            for address in old.answered(by: owner) { answered.remove(slot(Self.hash(place.bridge, address))) }
         }
     }
 
@@ -83,11 +76,11 @@ extension FabricTables {
 
     /// The port that has an address.
     @inline(__always)
-    private func declared(_ bridge: Int32, _ vlan: UInt16, _ address: IPAddress) -> StationTable.Slot? {
+    private func declared(_ bridge: Int32, _ vlan: UInt16, _ address: IPAddress) -> StationSlot? {
         let hash = Self.hash(bridge, address)
         var place = Int(hash)
         while let slot = neighbors.next(hash, vlan, &place) {
-            if ports[Int(slot.port)].device == bridge, isAddress(address, of: slot.owner) { return slot }
+            if ports[Int(slot.port)].device == bridge, owns(ports[Int(slot.owner)], address) { return slot }
         }
         return nil
     }
@@ -145,9 +138,9 @@ extension FabricTables {
         return list
     }
 
+    /// Whether a port has an address. Ports of routers also have the link-local one of their MAC.
     @inline(__always)
-    private func isAddress(_ address: IPAddress, of owner: Int32) -> Bool {
-        let port = ports[Int(owner)]
+    package func owns(_ port: PortRecord, _ address: IPAddress) -> Bool {
         for offset in 0..<Int(port.addressCount)
         where addresses[Int(port.addressStart) + offset].address == address { return true }
         return port.isRouter && address == IPAddress(IPv6Address.linkLocal(for: port.mac))
@@ -166,8 +159,9 @@ extension FabricTables {
         return port.isRouter && answeredByRouter[port.device]?.contains(address) == true && isOnLink(address, port)
     }
 
+    /// Whether an address is in a network of the port.
     @inline(__always)
-    private func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
+    package func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
         for offset in 0..<Int(port.addressCount)
         where addresses[Int(port.addressStart) + offset].network.contains(address) { return true }
         return false
@@ -203,10 +197,12 @@ extension FabricTables {
         return list
     }
 
-    private func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
-        guard port.vlanKind == .trunk else { return port.vlan == vlan }
+    /// Whether a port carries a VLAN. VLAN 0 is the untagged network.
+    @inline(__always)
+    package func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
         if port.vlan == vlan { return true }
-        if vlan == 0 { return false }
+        // The untagged network has no tag on a trunk: only a trunk that has it as its native VLAN carries it.
+        if vlan == 0 || port.vlanKind == .access { return false }
         if port.trunkSet < 0 { return true }
         return trunkSets[Int(port.trunkSet) + Int(vlan) / 64] >> UInt64(vlan % 64) & 1 == 1
     }

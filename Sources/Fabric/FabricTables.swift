@@ -32,14 +32,14 @@ package struct FabricTables: Sendable {
     package var allowed: [AllowedAddress] = []
     package var policy = PolicyTables()
     /// Locations of declared MACs.
-    var stations = StationTable()
+    var stations = ProbingTable<StationSlot>()
     /// Locations of declared addresses.
-    var neighbors = StationTable()
+    var neighbors = ProbingTable<StationSlot>()
     /// Locations of addresses that routers answer for besides their own.
-    var answered = StationTable()
-    var indexOfTag = IndexTable()
-    package var portOfKey = IndexTable()
-    package var bridgeOfKey = IndexTable()
+    var answered = ProbingTable<StationSlot>()
+    var indexOfTag = ProbingTable<IndexSlot>()
+    package var portOfKey = ProbingTable<IndexSlot>()
+    package var bridgeOfKey = ProbingTable<IndexSlot>()
 
     // Indices by name, needed only to compile and patch.
     package var indexOfBridge = TreeDictionary<DevicePath, Int32>()

@@ -34,8 +34,7 @@ final class LearnedBounds: Sendable {
     func give(back port: Tag) {
         counts.withLock { counts in
             counts.total -= 1
-            let left = (counts.ofPort[port] ?? 0) - 1
-            counts.ofPort[port] = left > 0 ? left : nil
+            counts.ofPort.countDown(port)
         }
     }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Timing and limits of ``Membership``. Times are nanoseconds.
 package struct MembershipOptions: Sendable {
@@ -82,7 +83,7 @@ package struct Membership: Sendable {
     /// Lifeguard's measure of this node's own slowness, from 0 (not slow) to ``MembershipOptions/slownessMost``.
     /// Timeouts are multiplied by it plus one.
     package private(set) var slowness = 0
-    private var random: UInt64
+    private var random: SplitMix64
 
     package init(
         own: PeerID, epoch: UInt64, metadata: [UInt8] = [], options: MembershipOptions = MembershipOptions(),
@@ -90,7 +91,7 @@ package struct Membership: Sendable {
     ) {
         self.own = own
         self.options = options
-        random = seed ^ own.value
+        random = SplitMix64(seed: seed ^ own.value)
         ownUpdate = MemberUpdate(
             id: own, epoch: epoch, incarnation: 1, state: .alive, from: own, metadata: metadata)
     }
@@ -127,7 +128,7 @@ package struct Membership: Sendable {
         }
         order.removeAll { members[$0] == nil }
         for id in members.keys.sorted() where !order.contains(id) {
-            order.insert(id, at: Int(draw() % UInt64(order.count + 1)))
+            order.insert(id, at: Int(random.next() % UInt64(order.count + 1)))
         }
     }
 
@@ -137,14 +138,6 @@ package struct Membership: Sendable {
         return members.values.filter { $0.known.state <= .suspect }.sorted { $0.known.id < $1.known.id }.map {
             .send($0.known.id, MembershipMessage(.ack, number: 0, updates: [ownUpdate]))
         }
-    }
-
-    private mutating func draw() -> UInt64 {
-        random &+= 0x9e37_79b9_7f4a_7c15
-        var z = random
-        z = (z ^ (z >> 30)) &* 0xbf58_476d_1ce4_e5b9
-        z = (z ^ (z >> 27)) &* 0x94d0_49bb_1331_11eb
-        return z ^ (z >> 31)
     }
 
     // MARK: - Updates
@@ -319,7 +312,7 @@ package struct Membership: Sendable {
             if place >= order.count {
                 place = 0
                 for at in order.indices.dropLast() {
-                    order.swapAt(at, at + Int(draw() % UInt64(order.count - at)))
+                    order.swapAt(at, at + Int(random.next() % UInt64(order.count - at)))
                 }
             }
             let id = order[place]
@@ -343,7 +336,7 @@ package struct Membership: Sendable {
         var others = members.values.filter { $0.known.state == .alive && $0.known.id != current.target }.map(\.known.id)
             .sorted()
         for _ in 0..<min(options.helpers, others.count) {
-            let helper = others.remove(at: Int(draw() % UInt64(others.count)))
+            let helper = others.remove(at: Int(random.next() % UInt64(others.count)))
             current.silentHelpers.insert(helper)
             effects.append(
                 .send(helper, MembershipMessage(.pingFor(current.target), number: current.number, updates: takeNews())))

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Set of missing numbers, stored as ranges. Losses come in runs, so there are few ranges.
 package struct NumberRanges: Sendable, Equatable {
@@ -24,11 +25,7 @@ package struct NumberRanges: Sendable, Equatable {
 
     /// Index of the range with a number.
     private func place(of number: UInt64) -> Int? {
-        var (low, high) = (0, ranges.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if ranges[middle].upperBound <= number { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<ranges.count).partitionPoint { ranges[$0].upperBound <= number }
         return low < ranges.count && ranges[low].contains(number) ? low : nil
     }
 

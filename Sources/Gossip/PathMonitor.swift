@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Whether packets on a path arrive.
 package enum PathState: String, Sendable {
@@ -55,33 +56,24 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
 
     private let options: BFDOptions
     private var watched: [Path: Watched] = [:]
-    private var random: UInt64
+    private var random: SplitMix64
     private var hasStopped = false
 
     /// - Parameter seed: unpredictable seed of the sessions' discriminators and jitter.
     package init(options: BFDOptions = BFDOptions(), seed: UInt64) {
         self.options = options
-        random = seed
-    }
-
-    private mutating func next() -> UInt64 {
-        // SplitMix64 (Steele, Lea, Flood, 2014).
-        random &+= 0x9e37_79b9_7f4a_7c15
-        var value = random
-        value = (value ^ value >> 30) &* 0xbf58_476d_1ce4_e5b9
-        value = (value ^ value >> 27) &* 0x94d0_49bb_1331_11eb
-        return value ^ value >> 31
+        random = SplitMix64(seed: seed)
     }
 
     /// Sets the paths to monitor. Those that remain keep their state.
     package mutating func setPaths(_ paths: Set<Path>, now: UInt64) {
         for path in watched.keys where !paths.contains(path) { watched[path] = nil }
         for path in paths.sorted() where watched[path] == nil {
-            var discriminator = UInt32(truncatingIfNeeded: next())
+            var discriminator = UInt32(truncatingIfNeeded: random.next())
             while discriminator == 0 || watched.values.contains(where: { $0.session.discriminator == discriminator }) {
-                discriminator = UInt32(truncatingIfNeeded: next())
+                discriminator = UInt32(truncatingIfNeeded: random.next())
             }
-            let session = BFDSession(discriminator: discriminator, options: options, seed: next(), now: now)
+            let session = BFDSession(discriminator: discriminator, options: options, seed: random.next(), now: now)
             watched[path] = Watched(session: session, since: now, unknownUntil: now &+ PathMonitor.patience)
         }
     }

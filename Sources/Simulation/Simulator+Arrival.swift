@@ -45,12 +45,10 @@ extension Simulator {
         let bridge = fabric.bridges[Int(device)]
         depend(on: bridge.tag)
         depend(on: bridge.floodTag)
-        if isTracing {
-            noteDevice("flood", fabric.bridgePaths[Int(device)], "by tunnel with key \(hexKey(bridge.floodKey))")
-        }
+        if isTracing { note("flood", bridge: device, "by tunnel with key \(hexKey(bridge.floodKey))") }
         var vlan: UInt16 = 0
         if bridge.isVLANAware {
-            verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+            verdict.mask.include(.vlan)
             vlan = key.hasVLAN ? key.vlanTCI & 0x0fff : 0
         }
         var wanted: [Int32]?

@@ -44,9 +44,7 @@ extension Simulator {
                     return flood(bridge, port.device, vlan, from: index, packet, to: wanted, nobody: .consumed)
                 }
             }
-            if isTracing {
-                noteDevice("bridge", fabric.bridgePaths[Int(port.device)], "\(destination) is a group: flood")
-            }
+            if isTracing { note("bridge", bridge: port.device, "\(destination) is a group: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)
         }
 
@@ -56,22 +54,14 @@ extension Simulator {
             if let tag = state.port(of: destination, vlan: vlan, bridge: bridge.tag), let known = fabric.port(tag) {
                 out = known.value
                 if isTracing {
-                    noteDevice(
-                        "bridge", fabric.bridgePaths[Int(port.device)],
-                        "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
+                    note("bridge", bridge: port.device, "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
                 }
             }
-        } else {
-            if isTracing {
-                noteDevice(
-                    "bridge", fabric.bridgePaths[Int(port.device)],
-                    "\(destination) is at port \(fabric.portPaths[Int(out)])")
-            }
+        } else if isTracing {
+            note("bridge", bridge: port.device, "\(destination) is at port \(fabric.portPaths[Int(out)])")
         }
         guard out >= 0 else {
-            if isTracing {
-                noteDevice("bridge", fabric.bridgePaths[Int(port.device)], "\(destination) is unknown: flood")
-            }
+            if isTracing { note("bridge", bridge: port.device, "\(destination) is unknown: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)
         }
         deliver(to: out, from: index, vlan, bridge, packet)
@@ -89,19 +79,18 @@ extension Simulator {
             out = carrier
         }
         guard setTag(for: fabric.ports[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
-        let way = FilterContext(inPort: index, outPort: out, device: bridge.tag)
-        guard passes(bridge.outbound, way, at: index, packet) else { return }
+        let place = FilterContext(inPort: index, outPort: out, device: bridge.tag)
+        guard passes(bridge.outbound, place, at: index, packet) else { return }
         leave(out, from: index, packet)
     }
 
     /// The VLAN of a frame inside the bridge; `nil`: the port doesn't accept the frame.
     private mutating func classify(_ port: PortRecord, _ bridge: BridgeRecord) -> UInt16? {
-        let bits = fieldTagPresent
         guard bridge.isVLANAware else {
-            verdict.mask.bits.words[bits.word] |= bits.bits
+            verdict.mask.include(.hasVLAN)
             return 0
         }
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         let id = key.vlanTCI & 0x0fff
         // A tag with VLAN 0 holds only a priority (802.1Q section 6.9).
         let isTagged = key.hasVLAN && id != 0
@@ -115,7 +104,7 @@ extension Simulator {
         case .access: return isTagged ? nil : port.vlan
         case .trunk:
             if !isTagged { return port.vlan == PortRecord.noVLAN ? nil : port.vlan }
-            return fabric.trunkCarries(port, id) ? id : nil
+            return fabric.tables.carries(port, id) ? id : nil
         }
     }
 
@@ -127,8 +116,6 @@ extension Simulator {
         return key.innerVLANTPID == 0
     }
 
-    private var fieldTagPresent: (word: Int, bits: UInt64) { (8, UInt64(0x1000) << 48) }
-
     /// Gives the frame the tag with which a port sends a VLAN. False: the port isn't in the VLAN.
     mutating func setTag(for port: PortRecord, _ vlan: UInt16) -> Bool {
         guard fabric.bridges[Int(port.device)].isVLANAware else { return true }
@@ -137,7 +124,7 @@ extension Simulator {
             guard port.vlan == vlan else { return false }
             setTag(0)
         case .trunk:
-            guard fabric.trunkCarries(port, vlan) else { return false }
+            guard fabric.tables.carries(port, vlan) else { return false }
             let isNative = port.vlan == vlan
             if isNative, key.hasVLAN {
                 // Without its outer tag, the frame would get into the VLAN of the inner one.
@@ -194,10 +181,7 @@ extension Simulator {
             if port.isInSegment, let other = fabric.port(known)?.value, shareSegment(other, index) { return }
         }
         verdict.learned.append(.mac(source, vlan: vlan, bridge: bridge.tag, port: port.tag))
-        if isTracing {
-            noteDevice(
-                "bridge", fabric.bridgePaths[Int(port.device)], "learned \(source) at \(fabric.portPaths[Int(index)])")
-        }
+        if isTracing { note("bridge", bridge: port.device, "learned \(source) at \(fabric.portPaths[Int(index)])") }
     }
 
     /// Sends the frame to every other port in the VLAN: ports on this host, linked bridges, and each other host with ports of
@@ -275,9 +259,7 @@ extension Simulator {
         depend(on: record.tag)
         guard record.isReachable else { return }
         if isTracing {
-            noteDevice(
-                "flood", fabric.bridgePaths[Int(device)],
-                "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
+            note("flood", bridge: device, "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
         }
         emit(.remote(HostIndex(host), key: bridge.floodKey))
     }

@@ -152,9 +152,7 @@ extension Simulator {
 
     private mutating func errorSource(_ index: Int32, _ family: AddressFamily) -> IPAddress? {
         let port = fabric.ports[Int(index)]
-        let own = fabric.addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]
-        if let near = own.first(where: { $0.network.contains(key.ipSource) }) { return near.address }
-        if let any = own.first(where: { $0.address.family == family }) { return any.address }
+        if let own = fabric.address(of: port, toward: key.ipSource) { return own }
         return family == .ipv6 ? IPAddress(IPv6Address.linkLocal(for: port.mac)) : nil
     }
 
@@ -183,11 +181,7 @@ extension Simulator {
 
     mutating func deliverToRouter(_ index: Int32, _ destination: IPAddress, _ packet: borrowing SimulatedPacket) {
         verdict.isCacheable = false
-        if isTracing {
-            noteDevice(
-                "router", fabric.routerPaths[Int(fabric.ports[Int(index)].device)], "\(destination) is the router's own"
-            )
-        }
+        if isTracing { note("router", router: fabric.ports[Int(index)].device, "\(destination) is the router's own") }
         var destination = destination
         if key.ipDestination != arrivalKey.ipDestination {
             // Reply from the address that the packet was sent to.
@@ -198,7 +192,7 @@ extension Simulator {
         // At an uplink, translations come first: only ICMP that none of them takes is for the daemon.
         if index == ingressPort, port.companion >= 0, !port.isDaemon,
             key.etherType == EtherType.ipv6 ? key.ipProtocol == IPProtocol.icmpv6 : key.ipProtocol == IPProtocol.icmp,
-            owns(port, destination)
+            fabric.tables.owns(port, destination)
         {
             return hand(to: port, "is for the port itself")
         }
@@ -224,22 +218,14 @@ extension Simulator {
     private mutating func answerEcho(
         _ type: UInt8, _ index: Int32, _ destination: IPAddress, _ packet: borrowing SimulatedPacket
     ) {
-        let start = Int(layout.transport)
-        let end = min(packet.bytes.byteCount, Int(layout.network) + layout.networkLength)
-        guard end >= start + 8 else { return drop(.malformed, at: index) }
-        var rest: UInt32 = 0
-        for offset in 4..<8 {
-            rest = rest << 8 | UInt32(packet.bytes.unsafeLoad(fromByteOffset: start + offset, as: UInt8.self))
-        }
-        var data = [UInt8](repeating: 0, count: end - start - 8)
-        for offset in 0..<data.count {
-            data[offset] = packet.bytes.unsafeLoad(fromByteOffset: start + 8 + offset, as: UInt8.self)
-        }
+        let request = transportBytes(packet)
+        guard request.count >= 8 else { return drop(.malformed, at: index) }
+        let rest = request[4..<8].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
         if isTracing { note("icmp", Int(index), "echo reply from \(destination)") }
         answer(
             Frame.icmp(
                 etherSource: fabric.ports[Int(index)].mac, etherDestination: key.etherSource, source: destination,
-                destination: key.ipSource, type: type, code: 0, rest: rest, data: data),
+                destination: key.ipSource, type: type, code: 0, rest: rest, data: Array(request[8...])),
             from: index, isRouted: true)
     }
 

@@ -27,9 +27,7 @@ extension Simulator {
             learnNeighbor(IPAddress(sender), key.arpSource, owner: found.owner)
         }
         if isTracing {
-            noteDevice(
-                "arp", fabric.bridgePaths[Int(device)],
-                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+            note("arp", bridge: device, "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
         }
         let frame = Frame.arp(
             operation: 2, sender: (mac, target), target: (key.arpSource, sender),
@@ -50,9 +48,7 @@ extension Simulator {
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
         if isTracing {
-            noteDevice(
-                "bridge", fabric.bridgePaths[Int(device)],
-                "MAC of the machine at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
+            note("bridge", bridge: device, "MAC of the machine at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
         }
         deliver(to: neighbor.port, from: index, vlan, bridge, packet)
         return true
@@ -105,9 +101,7 @@ extension Simulator {
             learnNeighbor(IPAddress(source), key.arpSource, owner: found.owner)
         }
         if isTracing {
-            noteDevice(
-                "nd", fabric.bridgePaths[Int(device)],
-                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+            note("nd", bridge: device, "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
         }
         let frame = Frame.neighborAdvertisement(
             target: target, mac: mac,
@@ -208,42 +202,24 @@ extension Simulator {
         return true
     }
 
-    /// Whether an address is one of the port's own.
-    mutating func owns(_ port: PortRecord, _ address: IPAddress) -> Bool {
-        for offset in 0..<Int(port.addressCount)
-        where fabric.addresses[Int(port.addressStart) + offset].address == address {
-            return true
-        }
-        return address.family == .ipv6 && address == IPAddress(IPv6Address.linkLocal(for: port.mac))
-    }
-
     /// Whether a router port answers ARP and ND for an address: its own, or a translated one in its networks.
     mutating func answers(for address: IPAddress, at port: PortRecord) -> Bool {
-        if owns(port, address) { return true }
+        if fabric.tables.owns(port, address) { return true }
         let translation = fabric.routers[Int(port.device)].translation
-        guard translation >= 0, isOnLink(port, address),
+        guard translation >= 0, fabric.tables.isOnLink(address, port),
             let view = fabric.tables.policy.translations[Int(translation)]
         else { return false }
         return view.pointee.answered.holds(address).isMember
     }
 
-    /// Whether an address is in a network of the port.
-    mutating func isOnLink(_ port: PortRecord, _ address: IPAddress) -> Bool {
-        for offset in 0..<Int(port.addressCount)
-        where fabric.addresses[Int(port.addressStart) + offset].network.contains(address) {
-            return true
-        }
-        return false
-    }
-
     /// Whether an address may be a neighbor of a port: it is in the port's networks, or a route names it. Providers assign single
     /// addresses with a gateway in another network.
     private mutating func isNeighbor(_ address: IPAddress, of index: Int32, _ port: PortRecord) -> Bool {
-        if isOnLink(port, address) || address.v6?.isLinkLocal == true { return true }
+        if fabric.tables.isOnLink(address, port) || address.v6?.isLinkLocal == true { return true }
         if fabric.tables.farGateways[index]?.contains(address) == true { return true }
         let router = fabric.routers[Int(port.device)]
         let match = fabric.routing.lookup(address, root: address.family == .ipv6 ? router.root6 : router.root4)
-        return match.routes.contains { place in
+        return fabric.routing.indices(of: match).contains { place in
             let route = fabric.routing.routes[place]
             return route.action == .forward && route.port == index && route.gateway.isUnspecified
         }
@@ -297,24 +273,10 @@ extension Simulator {
         if isTracing { note("arp", Int(index), "the MAC of \(address) isn't known: request it and wait") }
         verdict.wait = NeighborQuery(port: PortIndex(index), address: address)
         verdict.isCacheable = false
-        if let request = Simulator.request(for: address, from: port, fabric) {
+        if let request = fabric.request(for: address, from: PortIndex(index)) {
             verdict.packets.append(GeneratedPacket(frame: request, port: PortIndex(index), kind: .request))
         }
         return nil
-    }
-
-    /// The ARP or ND request that a router port sends for an address.
-    static func request(for address: IPAddress, from port: PortRecord, _ fabric: Fabric) -> [UInt8]? {
-        let own = fabric.addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]
-        let source = own.first { $0.network.contains(address) } ?? own.first { $0.address.family == address.family }
-        if let target = address.v4 {
-            guard let sender = source?.address.v4 else { return nil }
-            return Frame.arp(
-                operation: 1, sender: (port.mac, sender), target: (.zero, target), etherDestination: .broadcast)
-        }
-        guard let target = address.v6 else { return nil }
-        let sender = source?.address.v6 ?? IPv6Address.linkLocal(for: port.mac)
-        return Frame.neighborSolicitation(from: port.mac, source: sender, target: target)
     }
 
     /// Sends a reply: by the port where the request came in, or by the router's routes.
@@ -329,7 +291,16 @@ extension Simulator {
 
 extension Fabric {
     /// The ARP or ND request that a router port sends for a neighbor.
-    package func request(for address: IPAddress, from port: PortIndex) -> [UInt8]? {
-        Simulator.request(for: address, from: ports[Int(port.value)], self)
+    package func request(for address: IPAddress, from index: PortIndex) -> [UInt8]? {
+        let port = ports[Int(index.value)]
+        let source = self.address(of: port, toward: address)
+        if let target = address.v4 {
+            guard let sender = source?.v4 else { return nil }
+            return Frame.arp(
+                operation: 1, sender: (port.mac, sender), target: (.zero, target), etherDestination: .broadcast)
+        }
+        guard let target = address.v6 else { return nil }
+        let sender = source?.v6 ?? IPv6Address.linkLocal(for: port.mac)
+        return Frame.neighborSolicitation(from: port.mac, source: sender, target: target)
     }
 }

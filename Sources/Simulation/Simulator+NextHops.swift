@@ -14,7 +14,7 @@ extension Simulator {
     mutating func noteNextHop(_ port: Int32, root: Int32, _ router: RouterRecord) {
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
-        let routes = match.routes
+        let routes = fabric.routing.indices(of: match)
         let bits = rounded(match.bits, source.family.width)
         verdict.mask.includeSource(prefix: bits)
         depend(

@@ -10,7 +10,7 @@ extension Simulator {
         let router = fabric.routers[Int(port.device)]
         depend(on: router.tag)
         verdict.mask.include(.etherDestination)
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         if key.hasVLAN {
             if key.vlanTCI & 0x0fff != 0 { return drop(.vlanNotAllowed, at: index) }
             setTag(0)
@@ -95,11 +95,11 @@ extension Simulator {
         }
         if destination.high >> 48 == 0 { verdict.mask.includeDestination(prefix: 128) }
         let isLinkLocal = top >> 6 == 0xfe80 >> 6 || destination.high >> 54 == 0xfe80 >> 6
-        if isLinkLocal, !owns(port, destination) {
+        if isLinkLocal, !fabric.tables.owns(port, destination) {
             verdict.mask.includeDestination(prefix: 128)
             return drop(.linkLocal, at: index)
         }
-        if owns(port, destination), routerND(index, port) { return }
+        if fabric.tables.owns(port, destination), routerND(index, port) { return }
         route(destination, root: router.root6, index, port, router, packet)
     }
 
@@ -145,7 +145,7 @@ extension Simulator {
             chosen = choose(staticMatch, learned, destination, root: root, router)
         }
         guard let (record, prefixLength) = chosen else {
-            if isTracing { noteDevice("router", fabric.routerPaths[Int(port.device)], "no route to \(destination)") }
+            if isTracing { note("router", router: port.device, "no route to \(destination)") }
             drop(.noRoute, at: index)
             return unreachable(v4Code: 0, v6Code: 0, at: index, packet)
         }
@@ -154,16 +154,12 @@ extension Simulator {
         case .broadcast: drop(.directedBroadcast, at: index)
         case .blackhole:
             if isTracing {
-                noteDevice(
-                    "router", fabric.routerPaths[Int(port.device)],
-                    "\(destination) -> \(Prefix(destination, length: prefixLength)) blackhole")
+                note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) blackhole")
             }
             drop(.blackhole, at: index)
         case .reject:
             if isTracing {
-                noteDevice(
-                    "router", fabric.routerPaths[Int(port.device)],
-                    "\(destination) -> \(Prefix(destination, length: prefixLength)) reject")
+                note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) reject")
             }
             drop(.rejected, at: index)
             prohibit(at: index, packet)
@@ -190,11 +186,7 @@ extension Simulator {
         guard let mac = resolve(isDirect ? destination : route.gateway, behind: route.port) else {
             return verdict.wait != nil
         }
-        key.etherSource = fabric.ports[Int(route.port)].mac
-        key.etherDestination = mac
-        written.include(.etherSource)
-        written.include(.etherDestination)
-        headerChanged()
+        setMACs(from: route.port, to: mac)
         leave(route.port, from: -1, packet)
         return true
     }
@@ -213,9 +205,7 @@ extension Simulator {
         let isDirect = route.gateway.high | route.gateway.low == 0
         let next = isDirect ? destination : route.gateway
         if isTracing {
-            noteDevice(
-                "router", fabric.routerPaths[Int(port.device)],
-                "\(destination) -> \(Prefix(destination, length: prefixLength)) "
+            note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) "
                     + (isDirect ? "connected" : "via \(route.gateway)")
                     + ", port \(fabric.portPaths[Int(route.port)]), ttl \(ttl) -> \(ttl - 1)")
         }
@@ -232,36 +222,41 @@ extension Simulator {
             // Host unreachable for the destination itself, network unreachable for a gateway (RFC 1812 section 5.2.7.1).
             return unreachable(v4Code: isDirect ? 1 : 0, v6Code: 3, at: index, packet)
         }
-        let out = fabric.ports[Int(route.port)]
         lastRouterPort = index
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
-        key.etherSource = out.mac
+        setMACs(from: route.port, to: mac)
+        leave(route.port, from: index, packet)
+    }
+
+    /// Addresses the frame from a router's port to its next hop.
+    @inline(__always)
+    private mutating func setMACs(from port: Int32, to mac: MACAddress) {
+        key.etherSource = fabric.ports[Int(port)].mac
         key.etherDestination = mac
         written.include(.etherSource)
         written.include(.etherDestination)
         headerChanged()
-        leave(route.port, from: index, packet)
     }
 
     /// The route for the packet and the length of its prefix. The longest prefix with a usable route wins. If a static and a
     /// learned prefix are equal, the static one does.
     private mutating func choose(
-        _ staticMatch: RoutingTable.Match, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
+        _ staticMatch: TrieMatch, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
         _ router: RouterRecord
     ) -> (route: RouteRecord, length: Int)? {
         var (staticMatch, learned) = (staticMatch, learned)
         while true {
-            let staticLength = staticMatch.routes.isEmpty ? -1 : staticMatch.prefixLength
+            let staticLength = staticMatch.length
             // If no route accepts this source, or no host answers, the next shorter prefix is tried.
             if let (routes, match) = learned.map({ ($0.routes, $0.match) }), match.length > staticLength {
                 if let route = choose(routes.nextHops(match), router) { return (route, match.length) }
                 learned?.match = routes.lookup(destination, shorterThan: match.length)
             } else {
                 if staticLength < 0 { return nil }
-                let chosen = choose(staticMatch.routes, destination.family.width)
+                let chosen = choose(fabric.routing.indices(of: staticMatch), destination.family.width)
                 if chosen >= 0 { return (fabric.routing.routes[chosen], staticLength) }
-                staticMatch = fabric.routing.lookupShorter(destination, root: root, than: staticLength)
+                staticMatch = fabric.routing.lookup(destination, root: root, shorterThan: staticLength)
             }
         }
     }

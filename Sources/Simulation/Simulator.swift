@@ -17,6 +17,8 @@ package enum SimulationLimits {
     package static let quotedIPv6 = 1280 - 48
     /// Largest DNS query, in bytes.
     package static let nameQuestion = 2048
+    /// Largest message of DHCP or DHCPv6, in bytes.
+    package static let dhcpMessage = 2048
 }
 
 /// A packet as the simulation sees it.
@@ -256,163 +258,7 @@ package struct Simulator: ~Copyable {
         }
     }
 
-    // MARK: - Ports
-
-    /// Lets the packet enter a device by one of its ports.
-    ///
-    /// The order decides what sees the packet: the source check of security groups, mirrors, the bridge's own services such as
-    /// DHCP, the daemon of an uplink, services in line, security groups, the port's inbound chain, then the device. So mirrors
-    /// copy what filters drop, and no filter keeps a machine from its bridge's DHCP.
-    mutating func enter(_ index: Int32, _ packet: borrowing SimulatedPacket) {
-        let port = fabric.ports[Int(index)]
-        depend(on: port.tag)
-        portsEntered += 1
-        portsEnteredByAll += 1
-        guard portsEntered <= SimulationLimits.portsEntered, portsEnteredByAll <= SimulationLimits.portsEnteredByAll
-        else { return drop(.loop, at: index) }
-        guard port.isEnabled else { return drop(.portDisabled, at: index) }
-        if port.isDaemon { return sendForDaemon(index, port) }
-        // A standby port of a segment answers nothing, and its packets aren't mirrored.
-        if port.isInSegment, index == ingressPort, isTurnedAway(index, port) { return }
-        let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
-        traversed[traversedCount] = device.bits
-        traversedCount += 1
-        if port.isRouter { (arrivalKey, arrivalID) = (key, queryID) }
-        // Even a packet that is dropped here depends on the bridge: the bridge's DHCP answers ahead of the port's filters.
-        if !port.isRouter { depend(on: device) }
-        let isBack = port.isServicePort && index == ingressPort && fabric.tables.serviceChains.returns[index] != nil
-        if isBack {
-            if !fabric.tables.mirrors.isEmpty { mirrorArrival(index, port, isDetour: true) }
-            if returnFromService(index, packet) { return }
-        }
-        if port.sentChain >= 0 {
-            noteGroups(port)
-            guard passesGuard(port, at: index, packet) else { return }
-        }
-        if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
-        if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
-            respond(index, port, packet)
-        {
-            return
-        }
-        if port.companion >= 0, index == ingressPort, reachesDaemon(index, port) { return }
-        if port.dscp < 64 { mark(port.dscp, index) }
-        if port.hasServiceChain, redirectToService(index, port, isSent: true, from: index, packet) { return }
-        enterBehindServices(index, port, device, packet)
-    }
-
-    /// Continues ``enter(_:_:)`` behind the services that the port's traffic is redirected through.
-    mutating func enterBehindServices(
-        _ index: Int32, _ port: PortRecord, _ device: Tag, _ packet: borrowing SimulatedPacket
-    ) {
-        let place = FilterContext(inPort: index, outPort: -1, device: device)
-        if port.sentChain >= 0 {
-            guard passes(port.sentChain, place, at: index, packet) else { return }
-        }
-        guard passes(port.inbound, place, at: index, packet) else { return }
-        if port.isRouter {
-            routerInput(index, port, packet)
-        } else {
-            bridgeInput(index, port, packet)
-        }
-    }
-
-    /// Sends the packet out of a device by one of its ports. VLAN tags must already be those that the port sends.
-    ///
-    /// The order is: the port's outbound chain, security groups, mirrors, services in line, the other end of the port.
-    ///
-    /// - Parameter from: the port by which the packet entered the device; -1: the device made the packet.
-    mutating func leave(_ index: Int32, from: Int32, _ packet: borrowing SimulatedPacket) {
-        let port = fabric.ports[Int(index)]
-        depend(on: port.tag)
-        guard port.isEnabled else { return drop(.portDisabled, at: index) }
-        // Only the active port of a segment sends, even for packets of the bridge itself.
-        guard carries(index, port) else { return drop(.standby, at: index) }
-        if port.isServicePort, !isForService(index, port) {
-            return drop(.serviceUnknown, at: index)
-        }
-        if port.outbound >= 0, !isFromBridge {
-            let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
-            let place = FilterContext(inPort: from, outPort: index, device: device)
-            guard passes(port.outbound, place, at: index, packet) else { return }
-        }
-        if port.receivedChain >= 0, !isFromBridge {
-            let place = FilterContext(inPort: from, outPort: index, device: fabric.bridges[Int(port.device)].tag)
-            noteGroups(port)
-            guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
-        }
-        if !fabric.tables.mirrors.isEmpty, port.attachment != .none { mirrorDeparture(index, from: from, port) }
-        if port.hasServiceChain, !isFromBridge, redirectToService(index, port, isSent: false, from: from, packet) {
-            return
-        }
-        leaveBehindServices(index, port, packet)
-    }
-
-    /// Continues ``leave(_:from:_:)`` behind the services that the port's traffic is redirected through.
-    mutating func leaveBehindServices(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) {
-        if port.mtu > 0 {
-            let mtu = port.mtu - tagLength
-            if length > Int(mtu) {
-                if !isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
-                guard mayFragment(packet) else { return drop(.tooBig, at: index) }
-                verdict.fragmentSize = mtu
-                verdict.isCacheable = false
-                if isTracing { note("out", Int(index), "\(length) bytes exceed the MTU of \(mtu): sent in fragments") }
-            } else if !isFlooding {
-                verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
-            }
-        }
-        switch port.attachment {
-        case .none: drop(.unplugged, at: index)
-        case .peer: enter(port.peer, packet)
-        case .local:
-            if isTracing { note("out", Int(index), "here") }
-            emit(.local(PortIndex(index)))
-        case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
-        }
-    }
-
-    /// Notes that the verdict depends on all security groups of a port.
-    mutating func noteGroups(_ port: PortRecord) {
-        for offset in 0..<Int(port.groupCount) {
-            depend(on: Tag(bits: fabric.tables.portGroups[Int(port.groupStart) + offset]))
-        }
-    }
-
-    /// Sends the packet through the tunnel to a host. A packet that is too big gets an ICMP error, or is fragmented on the way.
-    mutating func sendRemote(
-        _ host: Int32, key tunnelKey: UInt32, from port: Int32, _ packet: borrowing SimulatedPacket
-    ) {
-        guard host >= 0 else { return drop(.noTunnel, at: port) }
-        let record = fabric.hosts[Int(host)]
-        depend(on: record.tag)
-        guard record.isReachable else { return drop(.noTunnel, at: port) }
-        let mtu = record.mtu - tagLength
-        if !isFlooding {
-            if length > Int(mtu), answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: port, packet) }
-            verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
-        }
-        if length > Int(mtu) {
-            verdict.isCacheable = false
-            if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented on the way") }
-        }
-        if isTracing {
-            let silence = state.canReach(record.tag) ? "" : ", which does not answer through its tunnel"
-            let name = fabric.hostNames[Int(host)]
-            note("out", Int(port), "on host \(name), by tunnel with key \(hexKey(tunnelKey))\(silence)")
-        }
-        emit(.remote(HostIndex(host), key: tunnelKey))
-    }
-
-    /// Bytes of the VLAN tags that the packet carries through the tunnel.
-    private var tagLength: Int32 {
-        mutating get {
-            verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
-            if !key.hasVLAN { return 0 }
-            verdict.mask.include(.innerVLANTPID)
-            return key.innerVLANTPID == 0 ? 4 : 8
-        }
-    }
+    // MARK: - Results
 
     /// Adds an output with the current header.
     mutating func emit(_ destination: Verdict.Destination) {
@@ -449,6 +295,14 @@ package struct Simulator: ~Copyable {
     /// Adds a trace line about a device. Call it only while tracing.
     mutating func noteDevice(_ stage: String, _ path: DevicePath, _ text: String) {
         verdict.trace.append(TraceLine(stage: stage, object: path.description, text: text))
+    }
+
+    mutating func note(_ stage: String, bridge: Int32, _ text: String) {
+        noteDevice(stage, fabric.bridgePaths[Int(bridge)], text)
+    }
+
+    mutating func note(_ stage: String, router: Int32, _ text: String) {
+        noteDevice(stage, fabric.routerPaths[Int(router)], text)
     }
 }
 

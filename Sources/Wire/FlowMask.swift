@@ -19,6 +19,10 @@ public struct FlowField: Sendable {
     @inlinable @inline(__always) public static var etherType: FlowField { .init(7, 48, 16) }
     @inlinable @inline(__always) public static var etherSource: FlowField { .init(8, 0, 48) }
     @inlinable @inline(__always) public static var vlanTCI: FlowField { .init(8, 48, 16) }
+    /// The bit of ``FlowKey/vlanTCI`` that shows a tag.
+    @inlinable @inline(__always) public static var hasVLAN: FlowField { .init(8, 60, 1) }
+    /// ``hasVLAN`` and the tag's VLAN, without its priority.
+    @inlinable @inline(__always) public static var vlan: FlowField { .init(8, 48, 13) }
     @inlinable @inline(__always) public static var vlanTPID: FlowField { .init(9, 0, 16) }
     @inlinable @inline(__always) public static var innerVLANTCI: FlowField { .init(9, 16, 16) }
     @inlinable @inline(__always) public static var innerVLANTPID: FlowField { .init(9, 32, 16) }

@@ -14,9 +14,9 @@ package struct AddressGroupView {
 }
 
 /// An address group as sorted intervals. A lookup is one binary search.
-final class AddressGroupProgram: @unchecked Sendable {  // written in `init` only, freed in `deinit` only
+final class AddressGroupProgram: @unchecked Sendable {  // written in `init` only
     let view: AddressGroupView
-    private let memory: [UnsafeMutablePointer<UInt64>]
+    private let arena: Arena
 
     convenience init(_ group: AddressGroup) { self.init(.addressGroup(group.path), group.members) }
 
@@ -55,21 +55,16 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
             }
             return (bounds, merged.count, begins)
         }
-        var memory: [UnsafeMutablePointer<UInt64>] = []
+        let arena = Arena()
         func intervals(_ made: (bounds: [UInt64], count: Int, begins: Bool)) -> IntervalView {
-            let pointer = UnsafeMutablePointer<UInt64>.allocate(capacity: made.bounds.count)
-            pointer.initialize(from: made.bounds, count: made.bounds.count)
-            memory.append(pointer)
-            return IntervalView(bounds: UnsafePointer(pointer), count: made.count, firstRow: 0)
+            IntervalView(bounds: arena.keep(made.bounds), count: made.count, firstRow: 0)
         }
         let (four, six) = (bounds(.ipv4), bounds(.ipv6))
         view = AddressGroupView(
             tag: tag, ipv4: intervals(four), ipv6: intervals(six), ipv4BeginsWithMembers: four.begins,
             ipv6BeginsWithMembers: six.begins)
-        self.memory = memory
+        self.arena = arena
     }
-
-    deinit { for pointer in memory { pointer.deallocate() } }
 }
 
 extension IntervalView {

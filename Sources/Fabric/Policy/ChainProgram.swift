@@ -117,7 +117,7 @@ package struct IntervalView {
 ///
 /// A packet costs one search for each field that is read, and some words of bitmaps. A thousand rules cost 1.06 times as much as
 /// ten.
-package final class ChainProgram: @unchecked Sendable {  // written in `init` only, freed in `deinit` only
+package final class ChainProgram: @unchecked Sendable {  // written in `init` only
     /// Origin of a list of rules.
     package enum Kind: Sendable {
         /// A chain of a tenant.
@@ -130,26 +130,19 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
     package let path: DevicePath
     package let kind: Kind
     package let view: ChainView
-    private let memory: [UnsafeMutableRawPointer]
+    private let arena: Arena
 
     init(_ source: ChainSource, tag: Tag, kind: Kind = .chain) {
         path = source.path
         self.kind = kind
-        var memory: [UnsafeMutableRawPointer] = []
-        // All elements are plain values, so the memory can be freed without deinitializing them.
-        func keep<Element>(_ list: [Element]) -> UnsafePointer<Element> {
-            let pointer = UnsafeMutablePointer<Element>.allocate(capacity: max(1, list.count))
-            pointer.initialize(from: list, count: list.count)
-            memory.append(UnsafeMutableRawPointer(pointer))
-            return UnsafePointer(pointer)
-        }
+        let arena = Arena()
         let words = (source.entries.count + 63) / 64
         var rows: [UInt64] = []
         var rowCount = 0
         func intervals(_ cut: ChainSource.Cut) -> IntervalView {
             defer { rowCount += cut.rows.count }
             for row in cut.rows { rows += row }
-            return IntervalView(bounds: keep(cut.bounds), count: cut.rows.count, firstRow: rowCount)
+            return IntervalView(bounds: arena.keep(cut.bounds), count: cut.rows.count, firstRow: rowCount)
         }
         let dimensions = Dimension.allCases.map { dimension -> DimensionView in
             let values = intervals(source.cut(dimension, isWide: false, words: words))
@@ -160,11 +153,9 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
             return DimensionView(values: values, wide: wide, absentRow: rowCount)
         }
         view = ChainView(
-            tag: tag, count: source.entries.count, words: words, entries: keep(source.entries),
-            extras: keep(source.extras), tags: keep(source.tags), dimensions: keep(dimensions), rows: keep(rows),
+            tag: tag, count: source.entries.count, words: words, entries: arena.keep(source.entries),
+            extras: arena.keep(source.extras), tags: arena.keep(source.tags), dimensions: arena.keep(dimensions), rows: arena.keep(rows),
             flagsMask: source.flagsMask)
-        self.memory = memory
+        self.arena = arena
     }
-
-    deinit { for pointer in memory { pointer.deallocate() } }
 }

@@ -31,7 +31,7 @@ extension PolicyTables {
         let changed = changed.sorted()
         for path in changed where security.groups[path] == nil { forget(path) }
         for path in changed where security.groups[path] != nil && security.ofGroup[path] == nil {
-            security.ofGroup[path] = (place(), place())
+            security.ofGroup[path] = (reserveChain(), reserveChain())
         }
         for path in changed {
             guard let group = security.groups[path] else { continue }
@@ -51,18 +51,6 @@ extension PolicyTables {
         indexOfGroup[PolicyTables.membersPath(path)] = nil
         // No port is in the group, or it couldn't have been removed. So no port uses these sets.
         for set in security.ofSet.keys where set.contains(path) { security.ofSet[set] = nil }
-    }
-
-    private mutating func place() -> Int32 {
-        programs.append(nil)
-        chains.append(nil)
-        return Int32(programs.count - 1)
-    }
-
-    private mutating func put(_ program: ChainProgram, at index: Int32) {
-        programs[Int(index)] = program
-        chains[Int(index)] = program.view
-        words = max(words, program.view.words)
     }
 
     private mutating func compile(_ group: SecurityGroup) {
@@ -89,7 +77,7 @@ extension PolicyTables {
     mutating func security(of names: Set<String>, tenant: String) -> (inward: Int32, outward: Int32) {
         let set = names.sorted().map { DevicePath(tenant: tenant, name: $0) }
         if let known = security.ofSet[set] { return known }
-        let place = (inward: self.place(), outward: self.place())
+        let place = (inward: self.reserveChain(), outward: self.reserveChain())
         security.ofSet[set] = place
         compile(set: set)
         return place

@@ -5,16 +5,16 @@ import Wire
 
 /// Compiled chains, address groups, translations and pools. A change compiles only what it touches; the rest is shared with the
 /// previous tables.
-package struct PolicyTables: Sendable {
+package struct PolicyTables: @unchecked Sendable {  // the memory that views point to is never written
     /// Views that the simulation reads by index. They point into memory of the programs below.
-    package var chains = ChainViews()
-    package var groups = GroupViews()
+    package var chains: [ChainView?] = []
+    package var groups: [AddressGroupView] = []
     var programs: [ChainProgram?] = []
     var groupPrograms: [AddressGroupProgram] = []
     var indexOfChain = TreeDictionary<DevicePath, Int32>()
     var indexOfGroup = TreeDictionary<DevicePath, Int32>()
     /// Translations of routers, by index.
-    package private(set) var translations = TranslationViews()
+    package private(set) var translations: [UnsafePointer<TranslationView>?] = []
     private var translationPrograms: [TranslationProgram?] = []
     private var indexOfTranslation = TreeDictionary<DevicePath, Int32>()
     /// Pools of servers, by index.
@@ -39,6 +39,19 @@ package struct PolicyTables: Sendable {
 
     /// The path of a chain, or of the router that its rules belong to.
     package func path(_ chain: Int32) -> DevicePath? { programs[Int(chain)]?.path }
+
+    /// Returns the index for a new chain.
+    mutating func reserveChain() -> Int32 {
+        programs.append(nil)
+        chains.append(nil)
+        return Int32(programs.count - 1)
+    }
+
+    mutating func put(_ program: ChainProgram, at index: Int32) {
+        programs[Int(index)] = program
+        chains[Int(index)] = program.view
+        words = max(words, program.view.words)
+    }
 
     /// Stores a compiled address group. A known group keeps its index.
     mutating func put(_ program: AddressGroupProgram, at path: DevicePath) {
@@ -66,9 +79,7 @@ package struct PolicyTables: Sendable {
             if topology.chains[path] == nil {
                 indexOfChain[path] = nil
             } else if indexOfChain[path] == nil {
-                indexOfChain[path] = Int32(programs.count)
-                programs.append(nil)
-                chains.append(nil)
+                indexOfChain[path] = reserveChain()
             }
         }
         for path in changed {
@@ -76,10 +87,7 @@ package struct PolicyTables: Sendable {
             let source = ChainSource(
                 chain, chain: { self.chain($0, of: path.tenant) },
                 group: { indexOfGroup[DevicePath(tenant: path.tenant, name: $0)] ?? -1 })
-            let program = ChainProgram(source, tag: .chain(path))
-            programs[Int(index)] = program
-            chains[Int(index)] = program.view
-            words = max(words, program.view.words)
+            put(ChainProgram(source, tag: .chain(path)), at: index)
         }
     }
 
@@ -121,30 +129,19 @@ package struct PolicyTables: Sendable {
             indexOfTranslation[router.path] = index
             translationPrograms.append(nil)
             translations.append(nil)
-            // Its two lists of rules are stored among the chains.
-            for _ in 0..<2 {
-                programs.append(nil)
-                chains.append(nil)
-            }
         }
-        let old = translations[Int(index)]
+        // Its two lists of rules are stored among the chains.
+        let old = translations[Int(index)]?.pointee
+        let lists = (destination: old?.destinationChain ?? reserveChain(), source: old?.sourceChain ?? reserveChain())
         let program = TranslationProgram(
-            router, ports,
-            chains: old.map { ($0.pointee.destinationChain, $0.pointee.sourceChain) }
-                ?? (Int32(programs.count - 2), Int32(programs.count - 1)),
+            router, ports, chains: lists,
             group: { indexOfGroup[DevicePath(tenant: router.path.tenant, name: $0)] ?? -1 },
             pool: { name in
                 let index = indexOfPool[DevicePath(tenant: router.path.tenant, name: name)] ?? -1
                 return (index, index < 0 ? [] : pools[Int(index)]?.members ?? [])
             })
-        for (chain, list) in [
-            (program.view.pointee.destinationChain, program.destinationList),
-            (program.view.pointee.sourceChain, program.sourceList),
-        ] {
-            programs[Int(chain)] = list
-            chains[Int(chain)] = list.view
-            words = max(words, list.view.words)
-        }
+        put(program.destinationList, at: lists.destination)
+        put(program.sourceList, at: lists.source)
         translationPrograms[Int(index)] = program
         translations[Int(index)] = program.view
         return index
@@ -164,26 +161,4 @@ package struct PolicyTables: Sendable {
             - 2 * (security.ofGroup.count + security.ofSet.count) + groupPrograms.count - indexOfGroup.count
             + pools.count { $0 == nil }
     }
-}
-
-/// Views of chains. Valid as long as the ``PolicyTables`` that holds them, or a copy of it.
-package struct ChainViews: @unchecked Sendable {  // what they point to is never written
-    private var views: [ChainView?] = []
-    @inline(__always)
-    package subscript(_ index: Int) -> ChainView? {
-        get { views[index] }
-        set { views[index] = newValue }
-    }
-    mutating func append(_ view: ChainView?) { views.append(view) }
-}
-
-/// Views of address groups, valid for as long.
-package struct GroupViews: @unchecked Sendable {  // what they point to is never written
-    private var views: [AddressGroupView] = []
-    @inline(__always)
-    package subscript(_ index: Int) -> AddressGroupView {
-        get { views[index] }
-        set { views[index] = newValue }
-    }
-    mutating func append(_ view: AddressGroupView) { views.append(view) }
 }

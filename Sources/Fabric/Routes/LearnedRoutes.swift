@@ -23,15 +23,12 @@ package struct LearnedRoutes: Sendable {
         private var lists = Lists()
         package var count: Int { lists.v4.count + lists.v6.count }
 
-        package func lookup(_ address: IPAddress) -> PrefixTrie.Match {
-            address.family == .ipv4 ? lists.v4.lookup(address) : lists.v6.lookup(address)
-        }
-        package func lookup(_ address: IPAddress, shorterThan length: Int) -> PrefixTrie.Match {
+        package func lookup(_ address: IPAddress, shorterThan length: Int = .max) -> TrieMatch {
             address.family == .ipv4
                 ? lists.v4.lookup(address, shorterThan: length) : lists.v6.lookup(address, shorterThan: length)
         }
         /// Next hops of a match, best first.
-        package func nextHops(_ match: PrefixTrie.Match) -> [LearnedNextHop] {
+        package func nextHops(_ match: TrieMatch) -> [LearnedNextHop] {
             match.value < 0 ? [] : lists.nextHops[Int(match.value)].list
         }
 

@@ -5,29 +5,14 @@ import Wire
 /// pages, so that a copy with few changes shares most of them. Lookups are **precise**, as in ``RoutingTable``.
 ///
 /// In dense parts, nodes have a **jump**: the stored results of walks by the next 8 bits, one for each of their values.
-/// So the number of prefixes hardly affects the cost of a lookup. Only ``lookup(_:)`` uses jumps.
-package struct PrefixTrie: Sendable {
+/// So the number of prefixes hardly affects the cost of a lookup.
+struct PrefixTrie: Sendable {
     /// Bits that a jump covers.
     private static var stride: Int { 8 }
     /// Nodes that a new jump saves on a path, at least.
     private static var densest: Int { 4 }
     /// Prefixes for each jump, at least. This limits the memory that jumps take.
     private static var prefixesPerJump: Int { 32 }
-
-    private struct Node: BitwiseCopyable {
-        var prefix: IPAddress
-        var length: Int32
-        var child0: Int32 = -1
-        var child1: Int32 = -1
-        var value: Int32 = -1
-        /// Index of its jump; -1: none.
-        var jump: Int32 = -1
-
-        subscript(_ bit: Int) -> Int32 {
-            get { bit == 0 ? child0 : child1 }
-            set { if bit == 0 { child0 = newValue } else { child1 = newValue } }
-        }
-    }
 
     /// Result of a walk through the next ``stride`` bits below a node, and the node where the lookup continues.
     private struct Step: BitwiseCopyable {
@@ -37,82 +22,41 @@ package struct PrefixTrie: Sendable {
         var bits: UInt8 = 0
     }
 
-    /// A lookup's result.
-    package struct Match: Sendable {
-        /// The number of the longest prefix that holds the address; -1: none does.
-        package var value: Int32 = -1
-        /// Length of that prefix; -1: none holds the address.
-        package var length = -1
-        /// Number of leading bits of the address that decided.
-        package var bits = 0
-    }
-
-    private var nodes = PlainPages<Node>()
+    private var nodes = PlainPages<TrieNode>()
     private var free: [Int32] = []
     private var root: Int32 = -1
     /// Steps of all jumps, 256 for each.
     private var steps = PlainPages<Step>()
     private var freeJumps: [Int32] = []
     /// Number of prefixes.
-    package private(set) var count = 0
+    private(set) var count = 0
     /// Number of jumps.
     var jumpCount: Int { (steps.count >> Self.stride) - freeJumps.count }
 
-    /// Finds the longest prefix that holds `address`.
+    /// Finds the longest prefix that holds `address` and is shorter than `limit`.
     @inline(__always)
-    package func lookup(_ address: IPAddress) -> Match {
-        var match = Match()
+    func lookup(_ address: IPAddress, shorterThan limit: Int = .max) -> TrieMatch {
+        var match = TrieMatch()
         var at = root
-        let width = address.family.width
         while at >= 0 {
             let node = nodes[Int(at)]
-            let length = Int(node.length)
-            let common = address.commonPrefix(node.prefix)
-            if common < length {
-                match.bits = max(match.bits, common + 1)
-                break
-            }
-            match.bits = max(match.bits, length)
-            if node.value >= 0 { (match.value, match.length) = (node.value, length) }
-            if node.jump >= 0 {
-                let step = steps[(Int(node.jump) << Self.stride) + address.byte(at: length)]
-                match.bits = max(match.bits, Int(step.bits))
-                if step.value >= 0 { (match.value, match.length) = (step.value, Int(step.length)) }
-                at = step.next
+            guard Int(node.length) < limit, match.visit(node, address) else { break }
+            guard node.jump >= 0, Int(node.length) + Self.stride <= limit else {
+                at = match.descend(node, address)
                 continue
             }
-            if length >= width || (node.child0 < 0 && node.child1 < 0) { break }
-            match.bits = max(match.bits, length + 1)
-            at = node[address.bit(length)]
-        }
-        return match
-    }
-
-    /// Finds the longest prefix that holds `address` and is shorter than `length`. Doesn't set ``Match/bits``.
-    package func lookup(_ address: IPAddress, shorterThan length: Int) -> Match {
-        var match = Match()
-        var at = root
-        while at >= 0 {
-            let node = nodes[Int(at)]
-            guard Int(node.length) < length, address.commonPrefix(node.prefix) >= Int(node.length) else { break }
-            if node.value >= 0 { (match.value, match.length) = (node.value, Int(node.length)) }
-            if node.child0 < 0 && node.child1 < 0 { break }
-            at = node[address.bit(Int(node.length))]
+            let step = steps[(Int(node.jump) << Self.stride) + address.byte(at: Int(node.length))]
+            match.bits = Int(step.bits)
+            if step.value >= 0 { (match.value, match.length) = (step.value, Int(step.length)) }
+            at = step.next
         }
         return match
     }
 
     /// The number of exactly this prefix.
-    package subscript(_ prefix: Prefix) -> Int32? {
-        var at = root
-        while at >= 0 {
-            let node = nodes[Int(at)]
-            guard Int(node.length) <= prefix.length, prefix.address.commonPrefix(node.prefix) >= Int(node.length)
-            else { return nil }
-            if Int(node.length) == prefix.length { return node.value >= 0 ? node.value : nil }
-            at = node[prefix.address.bit(Int(node.length))]
-        }
-        return nil
+    subscript(_ prefix: Prefix) -> Int32? {
+        let match = lookup(prefix.address, shorterThan: prefix.length + 1)
+        return match.length == prefix.length ? match.value : nil
     }
 
     /// Sets the number of a prefix.
@@ -196,7 +140,7 @@ package struct PrefixTrie: Sendable {
         while at >= 0 {
             let node = nodes[Int(at)]
             let length = Int(node.length)
-            if node.jump >= 0, node.child0 < 0, node.child1 < 0 {
+            if node.jump >= 0, node.isLeaf {
                 freeJumps.append(node.jump)
                 nodes[Int(at)].jump = -1
             } else if node.jump >= 0, changed - length < Self.stride {
@@ -245,7 +189,7 @@ package struct PrefixTrie: Sendable {
     }
 
     /// Walks below a node by the next bits of an address.
-    private func step(below node: Node, _ byte: Int) -> Step {
+    private func step(below node: TrieNode, _ byte: Int) -> Step {
         let end = Int(node.length) + Self.stride
         let address = node.prefix.with(byte, at: Int(node.length))
         var step = Step()
@@ -265,7 +209,7 @@ package struct PrefixTrie: Sendable {
             }
             bits = max(bits, length)
             if next.value >= 0 { (step.value, step.length) = (next.value, Int16(length)) }
-            if next.child0 < 0 && next.child1 < 0 { break }
+            if next.isLeaf { break }
             bits = max(bits, length + 1)
             at = next[address.bit(length)]
         }
@@ -283,7 +227,7 @@ package struct PrefixTrie: Sendable {
     }
 
     private mutating func make(_ prefix: Prefix, _ value: Int32) -> Int32 {
-        let node = Node(prefix: prefix.address.masked(prefix.length), length: Int32(prefix.length), value: value)
+        let node = TrieNode(prefix: prefix.address.masked(prefix.length), length: Int32(prefix.length), value: value)
         if let place = free.popLast() {
             nodes[Int(place)] = node
             return place

@@ -41,26 +41,9 @@ extension RouteRecord {
 ///
 /// Lookups are **precise**: they return how many leading bits of the destination decided. A flow has to match only these.
 package struct RoutingTable: Sendable {
-    private struct Node {
-        var prefix: IPAddress
-        var length: Int32
-        var child0: Int32 = -1
-        var child1: Int32 = -1
-        var routeStart: Int32 = 0
-        var routeCount: Int32 = 0
-    }
-
-    /// A lookup's result.
-    package struct Match: Sendable {
-        /// Routes of the winning prefix, best first; empty when there is none.
-        package var routes: Range<Int>
-        /// Length of the winning prefix.
-        package var prefixLength: Int
-        /// Number of leading bits of the destination that decided. All destinations with these bits have the same result.
-        package var bits: Int
-    }
-
-    private var nodes: [Node] = []
+    private var nodes: [TrieNode] = []
+    /// Routes of each prefix, by its node's value.
+    private var runs: [Range<Int>] = []
     package private(set) var routes: [RouteRecord] = []
     /// Number of nodes and routes, including unused ones.
     var size: Int { nodes.count + routes.count }
@@ -80,14 +63,14 @@ package struct RoutingTable: Sendable {
         var length = min(first.length, last.length, first.address.commonPrefix(last.address))
         for prefix in run { length = min(length, prefix.length) }
         let index = Int32(nodes.count)
-        nodes.append(Node(prefix: first.address.masked(length), length: Int32(length)))
+        nodes.append(TrieNode(prefix: first.address.masked(length), length: Int32(length)))
         var rest = run
         if first.length == length {
             let list = (routesOf[first] ?? []).sorted {
                 ($1.sourceLength, $0.weight, $0.identity) < ($0.sourceLength, $1.weight, $1.identity)
             }
-            nodes[Int(index)].routeStart = Int32(routes.count)
-            nodes[Int(index)].routeCount = Int32(list.count)
+            nodes[Int(index)].value = Int32(runs.count)
+            runs.append(routes.count..<routes.count + list.count)
             routes += list
             rest = run.dropFirst()
         }
@@ -99,45 +82,20 @@ package struct RoutingTable: Sendable {
         return index
     }
 
-    /// Finds the longest prefix that holds `address`.
+    /// Finds the longest prefix that holds `address` and is shorter than `limit`.
     @inline(__always)
-    package func lookup(_ address: IPAddress, root: Int32) -> Match {
-        var match = Match(routes: 0..<0, prefixLength: 0, bits: 0)
+    package func lookup(_ address: IPAddress, root: Int32, shorterThan limit: Int = .max) -> TrieMatch {
+        var match = TrieMatch()
         var at = root
         while at >= 0 {
             let node = nodes[Int(at)]
-            let length = Int(node.length)
-            let common = address.commonPrefix(node.prefix)
-            if common < length {
-                match.bits = common + 1
-                break
-            }
-            match.bits = length
-            if node.routeCount > 0 {
-                match.routes = Int(node.routeStart)..<Int(node.routeStart &+ node.routeCount)
-                match.prefixLength = length
-            }
-            if node.child0 < 0, node.child1 < 0 { break }
-            match.bits = length + 1
-            at = address.bit(length) == 0 ? node.child0 : node.child1
+            guard Int(node.length) < limit, match.visit(node, address) else { break }
+            at = match.descend(node, address)
         }
         return match
     }
 
-    /// Finds the longest prefix below `length` bits that holds `address` and has routes. Needed when the packet can't take any
-    /// route of the longer prefix.
-    package func lookupShorter(_ address: IPAddress, root: Int32, than length: Int) -> Match {
-        var match = Match(routes: 0..<0, prefixLength: -1, bits: 0)
-        var at = root
-        while at >= 0 {
-            let node = nodes[Int(at)]
-            guard Int(node.length) < length, address.commonPrefix(node.prefix) >= Int(node.length) else { break }
-            if node.routeCount > 0 {
-                match.routes = Int(node.routeStart)..<Int(node.routeStart + node.routeCount)
-                match.prefixLength = Int(node.length)
-            }
-            at = address.bit(Int(node.length)) == 0 ? node.child0 : node.child1
-        }
-        return match
-    }
+    /// Indices in ``routes`` of the prefix that a lookup found, best first.
+    @inline(__always)
+    package func indices(of match: TrieMatch) -> Range<Int> { match.value < 0 ? 0..<0 : runs[Int(match.value)] }
 }

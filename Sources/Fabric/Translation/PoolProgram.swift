@@ -29,11 +29,7 @@ package struct PoolView {
     /// The member at an address and port. `asked` is the port that the client contacted, which members without a port of their own
     /// use.
     package func member(at address: IPAddress, port: UInt16, asked: UInt16) -> MemberRecord? {
-        var (low, high) = (0, memberCount)
-        while low < high {
-            let middle = (low + high) / 2
-            if members[Int(byAddress[middle])].address < address { low = middle + 1 } else { high = middle }
-        }
+        var low = (0..<memberCount).partitionPoint { members[Int(byAddress[$0])].address < address }
         while low < memberCount {
             let member = members[Int(byAddress[low])]
             guard member.address == address else { return nil }
@@ -44,11 +40,7 @@ package struct PoolView {
     }
 
     package func member(_ identity: UInt64) -> MemberRecord? {
-        var (low, high) = (0, memberCount)
-        while low < high {
-            let middle = (low + high) / 2
-            if members[middle].identity < identity { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<memberCount).partitionPoint { members[$0].identity < identity }
         return low < memberCount && members[low].identity == identity ? members[low] : nil
     }
 }
@@ -65,7 +57,7 @@ package struct MemberRecord: Sendable {
 }
 
 /// A pool, compiled.
-final class PoolProgram: @unchecked Sendable {  // written in `init` only, freed in `deinit` only
+final class PoolProgram: @unchecked Sendable {  // written in `init` only
     /// Maximum number of turns in a round. Larger sums of weights are scaled down.
     static let turnsPerRound = 4096
     /// Sizes of hash tables, all primes. With a hundred places for each member, shares are off by a hundredth at most.
@@ -74,17 +66,10 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only, freed
     let v4: PoolView
     let v6: PoolView
     let members: [PoolMember]
-    private let memory: [UnsafeMutableRawPointer]
+    private let arena: Arena
 
     init(_ pool: Pool) {
-        var memory: [UnsafeMutableRawPointer] = []
-        // Elements are plain values, so that freeing the memory is enough.
-        func keep<Element>(_ list: [Element]) -> UnsafePointer<Element> {
-            let pointer = UnsafeMutablePointer<Element>.allocate(capacity: max(1, list.count))
-            pointer.initialize(from: list, count: list.count)
-            memory.append(UnsafeMutableRawPointer(pointer))
-            return UnsafePointer(pointer)
-        }
+        let arena = Arena()
         func view(_ family: AddressFamily) -> PoolView {
             let members = pool.members.filter { $0.address.family == family }.map(MemberRecord.init)
                 .sorted { $0.identity < $1.identity }
@@ -96,17 +81,15 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only, freed
             return PoolView(
                 tag: .pool(pool.path), algorithm: pool.algorithm, persistence: pool.persistence ?? 0,
                 isMonitored: pool.monitor != nil,
-                members: keep(members), memberCount: members.count, byAddress: keep(byAddress.map { UInt16($0) }),
-                turns: keep(turns), turnCount: turns.count,
-                accepting: keep(accepting.map { UInt16($0) }), acceptingCount: accepting.count, lookup: keep(lookup),
+                members: arena.keep(members), memberCount: members.count, byAddress: arena.keep(byAddress.map { UInt16($0) }),
+                turns: arena.keep(turns), turnCount: turns.count,
+                accepting: arena.keep(accepting.map { UInt16($0) }), acceptingCount: accepting.count, lookup: arena.keep(lookup),
                 lookupCount: lookup.count)
         }
         (v4, v6) = (view(.ipv4), view(.ipv6))
         members = pool.members
-        self.memory = memory
+        self.arena = arena
     }
-
-    deinit { for pointer in memory { pointer.deallocate() } }
 
     func view(_ family: AddressFamily) -> PoolView { family == .ipv4 ? v4 : v6 }
 

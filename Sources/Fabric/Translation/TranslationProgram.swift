@@ -56,7 +56,7 @@ package struct FloatingRecord: Sendable {
 }
 
 /// A router's translations, compiled.
-final class TranslationProgram: @unchecked Sendable {  // written in `init` only, freed in `deinit` only
+final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     struct RouterPort {
         var index: Int32
         var name: String
@@ -67,7 +67,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     let destinationList: ChainProgram
     let sourceList: ChainProgram
     private let sets: [AddressGroupProgram]
-    private let memory: [UnsafeMutableRawPointer]
+    private let arena: Arena
 
     init(
         _ router: Router, _ ports: [RouterPort], chains: (destination: Int32, source: Int32),
@@ -150,27 +150,18 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             returns, redirected, internalAddresses.union(redirected),
             Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
         ].map { AddressGroupProgram(.router(router.path), $0) }
-        var memory: [UnsafeMutableRawPointer] = []
-        // Elements are plain values, so that freeing the memory is enough.
-        func keep<Element>(_ list: [Element]) -> UnsafePointer<Element> {
-            let pointer = UnsafeMutablePointer<Element>.allocate(capacity: max(1, list.count))
-            pointer.initialize(from: list, count: list.count)
-            memory.append(UnsafeMutableRawPointer(pointer))
-            return UnsafePointer(pointer)
-        }
+        let arena = Arena()
         let made = TranslationView(
-            destinationChain: chains.destination, sourceChain: chains.source, targets: keep(targets),
-            floatingByAddress: keep(floating.sorted { $0.address < $1.address }),
-            floatingByTarget: keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
+            destinationChain: chains.destination, sourceChain: chains.source, targets: arena.keep(targets),
+            floatingByAddress: arena.keep(floating.sorted { $0.address < $1.address }),
+            floatingByTarget: arena.keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
             floatingCount: floating.count, returns: programs[0].view, redirected: programs[1].view,
-            internalAddresses: programs[2].view, answered: programs[3].view, ports: keep(known.sorted()),
+            internalAddresses: programs[2].view, answered: programs[3].view, ports: arena.keep(known.sorted()),
             portCount: known.count, isPortListTruncated: known.count > TranslationView.targetsPerRouter)
-        view = keep([made])
+        view = arena.keep([made])
         sets = programs
-        self.memory = memory
+        self.arena = arena
     }
-
-    deinit { for pointer in memory { pointer.deallocate() } }
 }
 
 extension TargetRecord {
@@ -206,11 +197,7 @@ extension TranslationView {
     package func isTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
         if portCount == 0 { return false }
         let wanted = TranslationView.target(address, port, ipProtocol)
-        var (low, high) = (0, portCount)
-        while low < high {
-            let middle = (low + high) / 2
-            if ports[middle] < wanted { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<portCount).partitionPoint { ports[$0] < wanted }
         return low < portCount && ports[low] == wanted
     }
 
@@ -237,21 +224,13 @@ extension TranslationView {
 
     /// Entry of a floating address.
     package func floating(_ address: IPAddress) -> FloatingRecord? {
-        var (low, high) = (0, floatingCount)
-        while low < high {
-            let middle = (low + high) / 2
-            if floatingByAddress[middle].address < address { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<floatingCount).partitionPoint { floatingByAddress[$0].address < address }
         return low < floatingCount && floatingByAddress[low].address == address ? floatingByAddress[low] : nil
     }
 
     /// Entry of a machine's floating address that is used behind a port of the router; `nil`: behind any port.
     package func floating(of target: IPAddress, port: Int32?) -> FloatingRecord? {
-        var (low, high) = (0, floatingCount)
-        while low < high {
-            let middle = (low + high) / 2
-            if floatingByTarget[middle].target < target { low = middle + 1 } else { high = middle }
-        }
+        var low = (0..<floatingCount).partitionPoint { floatingByTarget[$0].target < target }
         while low < floatingCount, floatingByTarget[low].target == target {
             if port == nil || floatingByTarget[low].port == port { return floatingByTarget[low] }
             low += 1
@@ -270,15 +249,4 @@ extension AddressGroupView {
         let index = ipv6.find((address.high, address.low))
         return ((index % 2 == 0) == ipv6BeginsWithMembers, ipv6.bits6((address.high, address.low), index))
     }
-}
-
-/// Views of translations. They are valid as long as the ``PolicyTables`` that hold them, or a copy, exist.
-package struct TranslationViews: @unchecked Sendable {  // what they point to is never written
-    private var views: [UnsafePointer<TranslationView>?] = []
-    @inline(__always)
-    package subscript(_ index: Int) -> UnsafePointer<TranslationView>? {
-        get { views[index] }
-        set { views[index] = newValue }
-    }
-    mutating func append(_ view: UnsafePointer<TranslationView>?) { views.append(view) }
 }

@@ -5,7 +5,7 @@ import Wire
 /// The longest prefix that holds a destination, among the routes that a router learned.
 struct LearnedLookup {
     let routes: LearnedRoutes.OfRouter
-    var match: PrefixTrie.Match
+    var match: TrieMatch
 
     /// `nil`: the router learned no routes.
     init?(_ fabric: Fabric, _ router: RouterRecord, _ destination: IPAddress) {

@@ -36,7 +36,7 @@ extension Simulator {
         // A frame at a trunk belongs to the VLAN of its tag, which the bridge reads anyway.
         var vlan = port.vlan
         if bridge.isVLANAware {
-            verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+            verdict.mask.include(.vlan)
             if key.hasVLAN, key.vlanTCI & 0x0fff != 0 { vlan = key.vlanTCI & 0x0fff }
         }
         let source = key.etherSource
@@ -109,9 +109,6 @@ extension Fabric {
     package func tag(of vlan: UInt16, at path: PortPath) -> UInt16? {
         guard let index = port(path)?.value else { return nil }
         let port = ports[Int(index)]
-        switch port.vlanKind {
-        case .access: return port.vlan == vlan ? 0 : nil
-        case .trunk: return trunkCarries(port, vlan) ? (port.vlan == vlan ? 0 : vlan) : nil
-        }
+        return tables.carries(port, vlan) ? (port.vlan == vlan ? 0 : vlan) : nil
     }
 }

@@ -25,7 +25,7 @@ extension Simulator {
         verdict.mask.include(.etherDestination)
         let isGroup = key.etherDestination.isGroup
         guard isGroup || key.etherDestination == port.mac else { return false }
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         if key.hasVLAN { return false }
         switch key.etherType {
         case EtherType.arp:

@@ -144,7 +144,7 @@ extension Simulator {
         switch Dimension(rawValue: number) {
         case .etherType?: return view.values.firstRow + view.values.find(UInt64(key.etherType))
         case .vlan?:
-            verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+            verdict.mask.include(.vlan)
             return view.values.firstRow + view.values.find(key.hasVLAN ? UInt64(key.vlanTCI & 0x0fff) : 0)
         case .ipProtocol?:
             guard isIP else { return view.absentRow }
@@ -255,11 +255,7 @@ extension Simulator {
     private mutating func isOne(_ port: Int32, _ extra: ChainExtra, _ chain: ChainView) -> Bool {
         guard port >= 0 else { return extra.whenAbsent }
         let tag = fabric.ports[Int(port)].tag.bits
-        var (low, high) = (Int(extra.value), Int(extra.value + extra.mask))
-        while low < high {
-            let middle = (low + high) / 2
-            if chain.tags[middle] < tag { low = middle + 1 } else { high = middle }
-        }
+        let low = (Int(extra.value)..<Int(extra.value + extra.mask)).partitionPoint { chain.tags[$0] < tag }
         let found = low < Int(extra.value + extra.mask) && chain.tags[low] == tag
         return found != extra.isInverted
     }

@@ -19,7 +19,7 @@ extension Simulator {
         }
         if key.etherSource != port.mac, !isAllowed(port, key.etherSource) { return refuse(.spoofedMAC, index) }
         // Tagged frames belong to networks whose addresses the topology doesn't declare.
-        verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+        verdict.mask.include(.hasVLAN)
         if key.hasVLAN { return true }
         let hasAddresses = port.addressCount + port.allowedCount > 0
         switch key.etherType {
@@ -132,10 +132,7 @@ extension Simulator {
 
     /// Whether a port's machine may send from an address with a MAC.
     private mutating func owns(_ port: PortRecord, _ address: IPAddress, _ mac: MACAddress) -> Bool {
-        if mac == port.mac {
-            for offset in 0..<Int(port.addressCount)
-            where fabric.addresses[Int(port.addressStart) + offset].address == address { return true }
-        }
+        if mac == port.mac, fabric.tables.owns(port, address) { return true }
         for offset in 0..<Int(port.allowedCount) {
             let allowed = fabric.tables.allowed[Int(port.allowedStart) + offset]
             if allowed.prefix.contains(address), allowed.mac ?? port.mac == mac { return true }

@@ -19,22 +19,8 @@ extension Simulator {
     mutating func answerDHCP(
         _ program: DHCPProgram, _ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard isForServer(program) else { return false }
-        verdict.mask.include(.ipProtocol)
-        guard key.ipProtocol == IPProtocol.udp else { return false }
-        verdict.mask.include(.ipFragment)
-        guard key.ipFragment == FragmentKind.none else { return false }
-        verdict.mask.include(.destinationPort)
-        guard key.destinationPort == DHCPMessage.serverPort else { return false }
-        verdict.isCacheable = false
-        let start = Int(layout.transport) + 8
-        let end = min(packet.bytes.byteCount, Int(layout.network) + layout.networkLength)
-        guard layout.transport != 0, end > start, end - start <= 2048 else {
-            drop(.malformed, at: index)
-            return true
-        }
-        let bytes = (start..<end).map { packet.bytes.unsafeLoad(fromByteOffset: $0, as: UInt8.self) }
-        guard let message = DHCPMessage(bytes), message.isRequest else {
+        guard isForServer(program), isDatagram(to: DHCPMessage.serverPort) else { return false }
+        guard let message = DHCPMessage(dhcpPayload(packet)), message.isRequest else {
             if isTracing { note("dhcp", Int(index), "not a message of a client") }
             drop(.malformed, at: index)
             return true
@@ -74,9 +60,7 @@ extension Simulator {
         _ message: DHCPMessage, _ program: DHCPProgram, _ index: Int32, _ port: PortRecord
     ) {
         guard let client = client(message, program, port) else {
-            if isTracing {
-                note("dhcp", Int(index), "\(message.kind) of \(message.mac): no network for this client")
-            }
+            if isTracing { note("dhcp", Int(index), "\(message.kind) of \(message.mac): no network for this client") }
             return drop(.noLease, at: index)
         }
         let asked = message.address(DHCPMessage.Option.requestedAddress)
@@ -143,11 +127,8 @@ extension Simulator {
         for network in near {
             if let host = network.hosts[message.mac] { return make(network, own: host.address, name: host.name) }
             guard port.mac == message.mac || port.macSource == .awaited, !isRelayed else { continue }
-            for offset in 0..<Int(port.addressCount) {
-                let address = fabric.addresses[Int(port.addressStart) + offset].address
-                if network.subnet.subnet.contains(address) {
-                    return make(network, own: address, name: name(of: port))
-                }
+            if let own = fabric.addresses(of: port).map(\.address).first(where: network.subnet.subnet.contains) {
+                return make(network, own: own, name: name(of: port))
             }
         }
         // A client that has an address stays in that address's network.
@@ -177,9 +158,7 @@ extension Simulator {
         // A relay gets the answer from the address that it used, even if that belongs to another network.
         let isToAll = key.ipDestination.high >> 32 == 0xffff_ffff
         let server = isToAll ? network.server : key.ipDestination.v4 ?? network.server
-        if isTracing {
-            note("dhcp", Int(index), "\(asked.kind) of \(asked.mac): \(kind) \(address), from \(server)")
-        }
+        if isTracing { note("dhcp", Int(index), "\(asked.kind) of \(asked.mac): \(kind) \(address), from \(server)") }
         var answer = DHCPMessage(kind, isRequest: false, transaction: asked.transaction, mac: asked.mac)
         answer.isBroadcast = asked.isBroadcast || kind == .nak && asked.relay.bits != 0
         answer.relay = asked.relay

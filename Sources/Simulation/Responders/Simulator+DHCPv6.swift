@@ -35,23 +35,15 @@ extension Simulator {
         verdict.mask.include(.etherDestination)
         let isOfRelay = key.etherDestination == .multicast(for: DHCPv6Message.siteServers)
         guard isOfRelay || key.etherDestination == .multicast(for: DHCPv6Message.servers) else { return false }
-        verdict.mask.include(.ipProtocol)
-        guard key.ipProtocol == IPProtocol.udp else { return false }
-        verdict.mask.include(.ipFragment)
-        guard key.ipFragment == FragmentKind.none else { return false }
-        verdict.mask.include(.destinationPort)
-        guard key.destinationPort == DHCPv6Message.serverPort else { return false }
-        verdict.isCacheable = false
-        let start = Int(layout.transport) + 8
-        let end = min(packet.bytes.byteCount, Int(layout.network) + layout.networkLength)
+        guard isDatagram(to: DHCPv6Message.serverPort) else { return false }
+        let bytes = dhcpPayload(packet)
         // Clients send from a link-local address.
-        guard layout.transport != 0, end > start, end - start <= 2048, let source = key.ipSource.v6,
+        guard !bytes.isEmpty, let source = key.ipSource.v6,
             !source.isUnspecified, !source.isMulticast, !key.etherSource.isGroup, key.etherSource != .zero
         else {
             drop(.malformed, at: index)
             return true
         }
-        let bytes = (start..<end).map { packet.bytes.unsafeLoad(fromByteOffset: $0, as: UInt8.self) }
         let relays = DHCPv6Relays(bytes)
         let link = relays?.link.map { IPAddress($0) }
         let networks = program.networks.filter { network in link.map(network.subnet.subnet.contains) ?? true }
@@ -147,8 +139,7 @@ extension Simulator {
         if place == 0 {
             own = client.mac.flatMap { network.hosts[$0]?.address }
             if own == nil, client.relays == nil, client.port.mac == client.mac || client.port.macSource == .awaited {
-                own = (0..<Int(client.port.addressCount))
-                    .map { fabric.addresses[Int(client.port.addressStart) + $0].address }
+                own = fabric.addresses(of: client.port).map(\.address)
                     .first { network.subnet.subnet.contains($0) }
             }
         }

@@ -175,7 +175,7 @@ extension Simulator {
         var port = fabric.ports[Int(index)]
         // The name of a link to a router stands for the router's address.
         if port.attachment == .peer, fabric.ports[Int(port.peer)].isRouter { port = fabric.ports[Int(port.peer)] }
-        var found = (0..<Int(port.addressCount)).map { fabric.addresses[Int(port.addressStart) + $0].address } + named
+        var found = fabric.addresses(of: port).map(\.address) + named
         for family in [AddressFamily.ipv4, .ipv6] where !found.contains(where: { $0.family == family }) {
             if let leased = state.leasedAddress(at: port.tag, family: family) { found.append(leased) }
         }

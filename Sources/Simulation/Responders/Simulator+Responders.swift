@@ -14,7 +14,7 @@ extension Simulator {
         // Answers depend on the bridge's routers.
         depend(on: fabric.bridges[Int(port.device)].stationsTag)
         // VLANs have no services.
-        verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+        verdict.mask.include(.hasVLAN)
         guard !key.hasVLAN, port.vlan == 0 else { return false }
         switch key.etherType {
         case EtherType.ipv4:
@@ -52,5 +52,22 @@ extension Simulator {
                     : speaker.frame(to: key.etherSource, source), from: index, isFromBridge: true)
         }
         return true
+    }
+
+    /// Whether the packet is an unfragmented UDP datagram to a port.
+    mutating func isDatagram(to port: UInt16) -> Bool {
+        verdict.mask.include(.ipProtocol)
+        guard key.ipProtocol == IPProtocol.udp else { return false }
+        verdict.mask.include(.ipFragment)
+        guard key.ipFragment == FragmentKind.none else { return false }
+        verdict.mask.include(.destinationPort)
+        return key.destinationPort == port
+    }
+
+    /// The payload of a datagram of DHCP or DHCPv6; empty if it is too long. A verdict that read it can't become a flow.
+    mutating func dhcpPayload(_ packet: borrowing SimulatedPacket) -> [UInt8] {
+        verdict.isCacheable = false
+        let payload = transportBytes(packet).dropFirst(8)
+        return payload.count <= SimulationLimits.dhcpMessage ? Array(payload) : []
     }
 }

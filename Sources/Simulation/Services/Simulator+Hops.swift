@@ -66,7 +66,7 @@ extension Simulator {
     /// - Returns: false if the service's machine itself sent the packet.
     mutating func returnFromService(_ index: Int32, _ packet: borrowing SimulatedPacket) -> Bool {
         guard let all = fabric.tables.serviceChains.returns[index] else { return false }
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         let vlan = key.hasVLAN ? key.vlanTCI & 0x0fff : 0
         guard vlan > 0 || !key.hasVLAN, let entries = all[vlan], let first = entries.first?.value else { return false }
         if vlan > 0 {
@@ -146,7 +146,7 @@ extension Simulator {
     /// and can't be mistaken for redirected traffic when it returns.
     mutating func isForService(_ index: Int32, _ port: PortRecord) -> Bool {
         if fabric.tables.serviceChains.servicePorts[index] == true { return false }
-        verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+        verdict.mask.include(.hasVLAN)
         verdict.mask.include(.etherDestination)
         return !key.hasVLAN && (key.etherDestination == port.mac || asksForMAC(of: port))
     }
@@ -191,7 +191,7 @@ extension Simulator {
     /// Whether a packet is a broadcast or multicast, by its IP address as well if it has one.
     private var isForAll: Bool {
         mutating get {
-            verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+            verdict.mask.include(.hasVLAN)
             guard key.etherDestination.isGroup, !key.hasVLAN else { return false }
             guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return true }
             verdict.mask.includeDestination(prefix: key.ipDestination.family.width)
@@ -258,7 +258,7 @@ extension Simulator {
         defer { (key, written, headerIndex) = (savedKey, savedWritten, savedHeader) }
         let entry = hop.entry(isSent: isSent)
         // The service couldn't tell a packet's own tag from its own.
-        verdict.mask.bits.words[8] |= UInt64(0x1000) << 48
+        verdict.mask.include(.hasVLAN)
         guard !key.hasVLAN else { return drop(.serviceTag, at: index) }
         if isSent { learnAhead(index, fabric.ports[Int(index)]) }
         if hop.hop.vlan != 0 { setTag(hop.hop.vlan) }

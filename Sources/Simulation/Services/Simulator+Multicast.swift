@@ -58,7 +58,7 @@ extension Simulator {
         depend(on: .group(group, vlan: vlan, bridge: bridge.tag))
         let routers = routerPorts(group.family, vlan, bridge)
         if members.isEmpty, floodsUnknown(device) {
-            if isTracing { noteDevice("bridge", fabric.bridgePaths[Int(device)], "nobody joined \(group): flooded") }
+            if isTracing { note("bridge", bridge: device, "nobody joined \(group): flooded") }
             return .all
         }
         var wanted = Set(routers)
@@ -75,9 +75,7 @@ extension Simulator {
         }
         if isTracing {
             let names = wanted.sorted().map { fabric.portPaths[Int($0)].description }.joined(separator: ", ")
-            noteDevice(
-                "bridge", fabric.bridgePaths[Int(device)],
-                names.isEmpty ? "nobody joined \(group)" : "\(group) is joined at \(names)")
+            note("bridge", bridge: device, names.isEmpty ? "nobody joined \(group)" : "\(group) is joined at \(names)")
         }
         return .ports(wanted.sorted())
     }

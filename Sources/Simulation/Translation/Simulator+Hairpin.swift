@@ -54,7 +54,7 @@ extension Simulator {
     /// Whether the frame is untagged or has a priority tag only, as routers accept.
     private mutating func isPlain(_ bridge: BridgeRecord) -> Bool {
         if bridge.isVLANAware || !key.hasVLAN { return isBare(bridge) }
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         verdict.mask.include(.innerVLANTPID)
         return key.vlanTCI & 0x0fff == 0 && key.innerVLANTPID == 0
     }
@@ -138,7 +138,7 @@ extension Simulator {
         guard !near.isRouter, fabric.tables.hairpins[near.device]?.contains(place.outPort) == true,
             fabric.tables.linksOfBridge[near.device] == nil
         else { return false }
-        let networks = fabric.addresses[Int(own.addressStart)..<Int(own.addressStart + own.addressCount)]
+        let networks = fabric.addresses(of: own)
         guard networks.contains(where: { $0.network.contains(tuple.source) && $0.network.contains(next) }) else {
             return false
         }

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// The order of what happens to a packet at a port. Each stage may end the walk.
+///
+/// | entering a device | why there |
+/// |---|---|
+/// | 1. admission: loops, disabled and standby ports | these packets are neither answered nor mirrored |
+/// | 2. return from a service | the packet is another port's, and continues at that port's stage 7 or E |
+/// | 3. source check of security groups | no later stage sees a forged source |
+/// | 4. mirrors | they copy what filters drop |
+/// | 5. the bridge's responders, the uplink's daemon | no filter keeps a machine from DHCP, or a peer from BGP |
+/// | 6. DSCP mark | it applies on the way to services, too |
+/// | 7. services in line | they see all that the machine sends |
+/// | 8. security groups, then the port's inbound chain | they also filter what services changed |
+/// | 9. the bridge or router | |
+///
+/// | leaving a device | why there |
+/// |---|---|
+/// | A. admission: disabled, standby and service ports | it applies to the bridge's own packets, too, which skip B, C and E |
+/// | B. the port's outbound chain | |
+/// | C. security groups | |
+/// | D. mirrors | they copy only what filters let through |
+/// | E. services in line | they are next to the machine in both directions |
+/// | F. the port's MTU | |
+/// | G. the other end: an interface, a tunnel, or stage 1 of a linked port | |
+///
+/// The stages are `if`s instead of a list of functions, so that one which a port doesn't use costs a comparison and no call.
+extension Simulator {
+    /// Lets the packet enter a device by one of its ports.
+    mutating func enter(_ index: Int32, _ packet: borrowing SimulatedPacket) {
+        let port = fabric.ports[Int(index)]
+        depend(on: port.tag)
+        // 1. Admission
+        portsEntered += 1
+        portsEnteredByAll += 1
+        guard portsEntered <= SimulationLimits.portsEntered, portsEnteredByAll <= SimulationLimits.portsEnteredByAll
+        else { return drop(.loop, at: index) }
+        guard port.isEnabled else { return drop(.portDisabled, at: index) }
+        if port.isDaemon { return sendForDaemon(index, port) }
+        if port.isInSegment, index == ingressPort, isTurnedAway(index, port) { return }
+        let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
+        traversed[traversedCount] = device.bits
+        traversedCount += 1
+        if port.isRouter { (arrivalKey, arrivalID) = (key, queryID) }
+        // Even a packet that is dropped here depends on the bridge: the bridge's DHCP answers ahead of the port's filters.
+        if !port.isRouter { depend(on: device) }
+        // 2. Return from a service
+        let isBack = port.isServicePort && index == ingressPort && fabric.tables.serviceChains.returns[index] != nil
+        if isBack {
+            if !fabric.tables.mirrors.isEmpty { mirrorArrival(index, port, isDetour: true) }
+            if returnFromService(index, packet) { return }
+        }
+        // 3. Source check
+        if port.sentChain >= 0 {
+            noteGroups(port)
+            guard passesGuard(port, at: index, packet) else { return }
+        }
+        // 4. Mirrors
+        if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
+        // 5. Responders and daemon
+        if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
+            respond(index, port, packet)
+        {
+            return
+        }
+        if port.companion >= 0, index == ingressPort, reachesDaemon(index, port) { return }
+        // 6. Mark
+        if port.dscp < 64 { mark(port.dscp, index) }
+        // 7. Services
+        if port.hasServiceChain, redirectToService(index, port, isSent: true, from: index, packet) { return }
+        enterBehindServices(index, port, device, packet)
+    }
+
+    /// Continues ``enter(_:_:)`` behind the services that the port's traffic is redirected through.
+    mutating func enterBehindServices(
+        _ index: Int32, _ port: PortRecord, _ device: Tag, _ packet: borrowing SimulatedPacket
+    ) {
+        // 8. Filters
+        let place = FilterContext(inPort: index, outPort: -1, device: device)
+        if port.sentChain >= 0 {
+            guard passes(port.sentChain, place, at: index, packet) else { return }
+        }
+        guard passes(port.inbound, place, at: index, packet) else { return }
+        // 9. Device
+        if port.isRouter {
+            routerInput(index, port, packet)
+        } else {
+            bridgeInput(index, port, packet)
+        }
+    }
+
+    /// Sends the packet out of a device by one of its ports. VLAN tags must already be those that the port sends.
+    ///
+    /// - Parameter from: the port by which the packet entered the device; -1: the device made the packet.
+    mutating func leave(_ index: Int32, from: Int32, _ packet: borrowing SimulatedPacket) {
+        let port = fabric.ports[Int(index)]
+        depend(on: port.tag)
+        // A. Admission
+        guard port.isEnabled else { return drop(.portDisabled, at: index) }
+        guard carries(index, port) else { return drop(.standby, at: index) }
+        if port.isServicePort, !isForService(index, port) {
+            return drop(.serviceUnknown, at: index)
+        }
+        // B. Outbound chain
+        if port.outbound >= 0, !isFromBridge {
+            let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
+            let place = FilterContext(inPort: from, outPort: index, device: device)
+            guard passes(port.outbound, place, at: index, packet) else { return }
+        }
+        // C. Security groups
+        if port.receivedChain >= 0, !isFromBridge {
+            let place = FilterContext(inPort: from, outPort: index, device: fabric.bridges[Int(port.device)].tag)
+            noteGroups(port)
+            guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
+        }
+        // D. Mirrors
+        if !fabric.tables.mirrors.isEmpty, port.attachment != .none { mirrorDeparture(index, from: from, port) }
+        // E. Services
+        if port.hasServiceChain, !isFromBridge, redirectToService(index, port, isSent: false, from: from, packet) {
+            return
+        }
+        leaveBehindServices(index, port, packet)
+    }
+
+    /// Continues ``leave(_:from:_:)`` behind the services that the port's traffic is redirected through.
+    mutating func leaveBehindServices(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) {
+        // F. MTU
+        if port.mtu > 0 {
+            let mtu = port.mtu - tagLength
+            if length > Int(mtu) {
+                if !isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
+                guard mayFragment(packet) else { return drop(.tooBig, at: index) }
+                verdict.fragmentSize = mtu
+                verdict.isCacheable = false
+                if isTracing { note("out", Int(index), "\(length) bytes exceed the MTU of \(mtu): sent in fragments") }
+            } else if !isFlooding {
+                verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
+            }
+        }
+        // G. The other end
+        switch port.attachment {
+        case .none: drop(.unplugged, at: index)
+        case .peer: enter(port.peer, packet)
+        case .local:
+            if isTracing { note("out", Int(index), "here") }
+            emit(.local(PortIndex(index)))
+        case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
+        }
+    }
+
+    /// Notes that the verdict depends on all security groups of a port.
+    mutating func noteGroups(_ port: PortRecord) {
+        for offset in 0..<Int(port.groupCount) {
+            depend(on: Tag(bits: fabric.tables.portGroups[Int(port.groupStart) + offset]))
+        }
+    }
+
+    /// Sends the packet through the tunnel to a host. A packet that is too big gets an ICMP error, or is fragmented on the way.
+    mutating func sendRemote(
+        _ host: Int32, key tunnelKey: UInt32, from port: Int32, _ packet: borrowing SimulatedPacket
+    ) {
+        guard host >= 0 else { return drop(.noTunnel, at: port) }
+        let record = fabric.hosts[Int(host)]
+        depend(on: record.tag)
+        guard record.isReachable else { return drop(.noTunnel, at: port) }
+        let mtu = record.mtu - tagLength
+        if !isFlooding {
+            if length > Int(mtu), answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: port, packet) }
+            verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
+        }
+        if length > Int(mtu) {
+            verdict.isCacheable = false
+            if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented on the way") }
+        }
+        if isTracing {
+            let silence = state.canReach(record.tag) ? "" : ", which does not answer through its tunnel"
+            let name = fabric.hostNames[Int(host)]
+            note("out", Int(port), "on host \(name), by tunnel with key \(hexKey(tunnelKey))\(silence)")
+        }
+        emit(.remote(HostIndex(host), key: tunnelKey))
+    }
+
+    /// Bytes of the VLAN tags that the packet carries through the tunnel.
+    private var tagLength: Int32 {
+        mutating get {
+            verdict.mask.include(.hasVLAN)
+            if !key.hasVLAN { return 0 }
+            verdict.mask.include(.innerVLANTPID)
+            return key.innerVLANTPID == 0 ? 4 : 8
+        }
+    }
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// Translation of sources, as packets leave a router.
+extension Simulator {
+    /// Translates the source once the egress port is known. Returns false if the packet ends here.
+    mutating func translateSource(
+        _ place: FilterContext, toward next: IPAddress, _ packet: borrowing SimulatedPacket
+    ) -> Bool {
+        guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
+        if isICMP, key.ipFragment != FragmentKind.later,
+            Self.isError(UInt8(truncatingIfNeeded: key.sourcePort), key.etherType == EtherType.ipv6)
+        {
+            finishError(view, place)
+            return true
+        }
+        if translating.isStatic { return true }
+        if let match = translating.match { return finish(match, place) }
+        let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipSource)
+        verdict.mask.includeSource(prefix: rounded(bits, key.ipSource.family.width))
+        if isInternal {
+            verdict.mask.includeSource(prefix: 128)
+            if !translating.isRedirected || translating.isDirect,
+                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort)
+            {
+                depend(on: .direct(key.ipSource, zone: place.device))
+                if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
+                    guard lookUp(place, packet, isLate: true) else { return false }
+                    if let match = translating.match { return finish(match, place) }
+                }
+                if isTracing {
+                    noteTranslation("source \(key.ipSource) becomes \(floating.address), its floating address", place)
+                }
+                setSource(floating.address, port: nil)
+                return true
+            }
+            if !translating.isRedirected, !translating.isLookedUp {
+                guard lookUp(place, packet, isLate: true) else { return false }
+                if let match = translating.match { return finish(match, place) }
+            }
+        }
+        // Health checks have the router's own address in the member's network, so members need no route to the checker.
+        let isCheck = fabric.ports[Int(place.inPort)].isMonitor
+        let target: TargetRecord?
+        if isCheck {
+            target = nil
+        } else if case .translate(let index) = run(view.pointee.sourceChain, place, 0) {
+            target = view.pointee.targets[Int(index)]
+        } else {
+            target = nil
+        }
+        if target == nil, !translating.isRedirected, !isCheck { return true }
+        guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
+        if !translating.isLookedUp {
+            guard lookUp(place, packet, isLate: true) else { return false }
+            if let match = translating.match { return finish(match, place) }
+        }
+        return begin(target, view, place, toward: next)
+    }
+
+    /// Translates the source of a new connection if necessary, and proposes the connection.
+    private mutating func begin(
+        _ target: TargetRecord?, _ view: UnsafePointer<TranslationView>, _ place: FilterContext, toward next: IPAddress
+    ) -> Bool {
+        guard var tuple = translating.tuple else { return refuse(.notTranslatable, place) }
+        guard mayBegin else { return refuse(.noTranslation, place) }
+        let original = tuple
+        tuple.destination = key.ipDestination
+        if hasPorts { tuple.destinationPort = key.destinationPort }
+        let request: SourceRequest?
+        if translating.isFloating, let floating = view.pointee.floating(of: key.ipSource, port: nil),
+            place.inPort == place.outPort || target == nil
+        {
+            // An inside client with a floating address of its own appears under that address.
+            return propose(original, tuple, source: floating.address, port: nil, "its floating address", place)
+        } else if let target {
+            request = sourceRequest(target, tuple, place, toward: next)
+            if request == nil { return refuse(.notTranslatable, place) }
+        } else if place.inPort == place.outPort && !translating.isDirect || fabric.ports[Int(place.inPort)].isMonitor {
+            // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
+            if let port = neighborPort(view, place, tuple, of: original, toward: next) {
+                return propose(
+                    original, tuple, source: tuple.source, port: port, "as client and server are neighbors", place)
+            }
+            request = masquerade(tuple, .translation, place, toward: next)
+        } else {
+            request = nil
+        }
+        guard let request else {
+            // The client may use this port for the same server already, by another of the server's addresses.
+            guard let port = state.sourcePort(keeping: tuple, of: original, zone: place.device) else {
+                return refuse(.portsExhausted, place)
+            }
+            let isSame = port == tuple.sourcePort
+            return propose(
+                original, tuple, source: isSame ? nil : tuple.source, port: port, "as its own port is taken", place)
+        }
+        // Connections without ports or an identifier couldn't be told apart.
+        guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
+        switch state.source(for: request) {
+        case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new", place)
+        case .pending, .exhausted: return refuse(.portsExhausted, place)
+        }
+    }
+
+    private mutating func sourceRequest(
+        _ target: TargetRecord, _ tuple: ConnectionTuple, _ place: FilterContext, toward next: IPAddress
+    ) -> SourceRequest? {
+        if target.kind == .masquerade { return masquerade(tuple, target.ports, place, toward: next) }
+        guard target.first.family == tuple.source.family else { return nil }
+        return SourceRequest(
+            zone: place.device, tuple: tuple, first: target.first, count: target.count, ports: target.ports)
+    }
+
+    private mutating func masquerade(
+        _ tuple: ConnectionTuple, _ ports: PortRange, _ place: FilterContext, toward next: IPAddress
+    ) -> SourceRequest? {
+        let port = fabric.ports[Int(place.outPort)]
+        let own = fabric.addresses(of: port)
+        guard
+            let address = own.first(where: { $0.network.contains(next) })
+                ?? own.first(where: { $0.address.family == tuple.source.family })
+        else { return nil }
+        return SourceRequest(zone: place.device, tuple: tuple, first: address.address, count: 1, ports: ports)
+    }
+
+    private mutating func propose(
+        _ original: ConnectionTuple, _ tuple: ConnectionTuple, source: IPAddress?, port: UInt16?, _ why: String,
+        _ place: FilterContext
+    ) -> Bool {
+        var reply = tuple.reversed
+        if let source {
+            reply.destination = source
+            if let port { reply.destinationPort = port }
+            if isTracing {
+                noteTranslation(
+                    "source \(name(tuple.source, tuple.sourcePort)) becomes \(name(source, port)), \(why)", place)
+            }
+            setSource(source, port: port)
+        }
+        use(original, reply, isNew: true, isReturn: false, place)
+        return true
+    }
+
+    /// Gives the packet the source that its connection has.
+    private mutating func finish(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
+        switch match.side {
+        case .original: setSource(match.reply.destination, port: match.reply.destinationPort)
+        case .reply: setSource(match.original.destination, port: match.original.destinationPort)
+        }
+        return true
+    }
+}
