@@ -211,14 +211,14 @@ package final class FlowReplication: Sendable {
     /// Encodes a connection's key for ``want(_:_:from:now:)``.
     package static func key(ofConnection tuple: ConnectionTuple, zone: Tag) -> [UInt8] {
         var out = ByteWriter()
-        ConnectionRows.key(tuple, zone, into: &out)
+        ConnectionKey(tuple: tuple, zone: zone).write(.connection, into: &out)
         return out.bytes
     }
 
     /// Encodes a translated connection's key for ``want(_:_:from:now:)``.
     package static func key(ofTranslation tuple: ConnectionTuple, zone: Tag) -> [UInt8] {
         var out = ByteWriter()
-        TranslationRows.key(tuple, zone, into: &out)
+        ConnectionKey(tuple: tuple, zone: zone).write(.translation, into: &out)
         return out.bytes
     }
 

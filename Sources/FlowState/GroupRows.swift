@@ -10,6 +10,7 @@ struct GroupKey: LearnedKey {
     var member: GroupMember
 
     static var kind: RowKind { .group }
+    static var limits: LearnedLimits { (StateLimits.groups, StateLimits.groupsPerPort) }
     static func lifetime(_ value: UInt32) -> UInt64 {
         value == 0 ? StateLimits.groupLeftNanoseconds : UInt64(value) * 1_000_000_000
     }
@@ -22,15 +23,12 @@ struct GroupKey: LearnedKey {
     func port(_ value: UInt32) -> Tag { member.port }
     var list: UInt64? { tag.bits }
     static func digest(_ value: UInt32) -> UInt64 { UInt64(value) | 1 << 32 }
-    func writeKey(into out: inout ByteWriter) {
+    func write(_ value: UInt32, into out: inout ByteWriter) {
         out.words(member.group)
         out.words(member.source)
         out.number(member.vlan)
         out.number(member.bridge.bits)
         out.number(member.port.bits)
-    }
-    func write(_ value: UInt32, into out: inout ByteWriter) {
-        writeKey(into: &out)
         out.number(value)
     }
     init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
@@ -43,6 +41,4 @@ struct GroupKey: LearnedKey {
     }
     init(_ member: GroupMember) { self.member = member }
     static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UInt32 { try reader.number() }
-    /// No confirmation is needed: regular queries renew memberships.
-    func learned(_ value: UInt32) -> Learned? { nil }
 }

@@ -10,6 +10,7 @@ struct HealthKey: LearnedKey {
     var member: UInt64
 
     static var kind: RowKind { .health }
+    static var limits: LearnedLimits { (StateLimits.healths, StateLimits.healthsPerPool) }
     static func lifetime(_ value: MemberHealth) -> UInt64 { StateLimits.healthLifetimeNanoseconds }
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { .ipv4 }
@@ -21,24 +22,13 @@ struct HealthKey: LearnedKey {
             value.since | 1 << 63,
             UInt64(value.finding.rawValue) << 32 | UInt64(value.detail) << 8 | (value.isUp ? 3 : 2))
     }
-    func writeKey(into out: inout ByteWriter) {
+    func write(_ value: MemberHealth, into out: inout ByteWriter) {
         out.number(pool.bits)
         out.number(member)
-    }
-    func write(_ value: MemberHealth, into out: inout ByteWriter) {
-        writeKey(into: &out)
         out.number(UInt8(value.isUp ? 1 : 0))
         out.number(value.finding.rawValue)
         out.number(value.detail)
         out.number(value.since)
-    }
-    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
-        pool = try reader.tag()
-        member = try reader.number()
-    }
-    init(pool: Tag, member: UInt64) {
-        self.pool = pool
-        self.member = member
     }
     static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MemberHealth {
         let isUp: UInt8 = try reader.number()
@@ -49,5 +39,11 @@ struct HealthKey: LearnedKey {
         let detail: UInt16 = try reader.number()
         return MemberHealth(isUp: isUp != 0, known, detail: detail, since: try reader.number())
     }
-    func learned(_ value: MemberHealth) -> Learned? { nil }
+}
+
+extension HealthKey {
+    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
+        pool = try reader.tag()
+        member = try reader.number()
+    }
 }

@@ -26,10 +26,9 @@ enum JournalView {
     static let select: String = {
         // Connections and translations start with form, protocol, zone, source, destination and ports.
         let flow = "\(kind) IN (1, 2)"
+        let names = RowKind.allCases.map { "WHEN \($0.rawValue) THEN '\($0)'" }.joined(separator: " ")
         return """
-            SELECT CASE \(kind) WHEN 1 THEN 'connection' WHEN 2 THEN 'translation' WHEN 3 THEN 'station' \
-            WHEN 4 THEN 'neighbor' WHEN 5 THEN 'affinity' WHEN 6 THEN 'lease' WHEN 7 THEN 'health' WHEN 8 THEN 'group' \
-            WHEN 9 THEN 'route' END AS kind, \
+            SELECT CASE \(kind) \(names) END AS kind, \
             CASE WHEN \(flow) THEN \(number(2)) END AS protocol, \
             CASE WHEN \(flow) THEN CASE WHEN \(isV6) THEN \(v6(11)) ELSE \(v4(11)) END \
             WHEN \(kind) = 3 THEN lower(hex(substr(row, 2, 6))) \

@@ -248,24 +248,7 @@ extension StateTable {
     /// Appends the end of each row in `rows`.
     func measure(_ rows: [UInt8], _ ends: inout [Int]) {
         var reader = ByteReader(rows)
-        while let form = try? reader.number(UInt8.self), let kind = RowKind(rawValue: form & RowForm.kind) {
-            let isV6 = form & RowForm.v6 != 0
-            let length =
-                switch kind {
-                case .connection: 18 + (isV6 ? 36 : 12)
-                case .translation: 18 + 2 * (isV6 ? 36 : 12)
-                case .station: 32
-                case .neighbor: 22 + (isV6 ? 16 : 4)
-                case .affinity: 28 + (isV6 ? 16 : 4)
-                case .lease: 36 + (isV6 ? 16 : 4)
-                case .health: 36
-                case .group: 30 + 2 * (isV6 ? 16 : 4)
-                // Length up to the gateways, whose number varies.
-                case .route: 13 + (isV6 ? 16 : 4)
-                }
-            guard (try? reader.raw(length)) != nil, kind != .route || (try? reader.skipGateways()) != nil,
-                (try? reader.age()) != nil
-            else { return }
+        while let (kind, form) = try? reader.head(), (try? table(kind).skip(&reader, form)) != nil {
             ends.append(rows.count - reader.left)
         }
     }
@@ -283,9 +266,7 @@ extension StateTable {
     /// Appends the current version of an old row, unless the row was replicated or received after `before`.
     func renew(_ row: [UInt8], before: UInt64, now: UInt64, into out: inout ByteWriter) {
         var reader = ByteReader(row)
-        guard let form = try? reader.number(UInt8.self), let kind = RowKind(rawValue: form & RowForm.kind) else {
-            return
-        }
+        guard let (kind, form) = try? reader.head() else { return }
         try? table(kind).renew(&reader, form, before: before, now: now, into: &out)
     }
 }

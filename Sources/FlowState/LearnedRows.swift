@@ -3,79 +3,6 @@ import FlowTables
 import Synchronization
 import Wire
 
-/// Limits of entries in all and per port, so that one port can't fill the table. Stations and neighbors share one instance.
-final class LearnedBounds: Sendable {
-    private let total: Int
-    private let perPort: Int
-
-    init(total: Int = StateLimits.learnedEntries, perPort: Int = StateLimits.learnedPerPort) {
-        (self.total, self.perPort) = (total, perPort)
-    }
-
-    private struct Counts {
-        var total = 0
-        var ofPort: [Tag: Int] = [:]
-        var refused: UInt64 = 0
-    }
-    private let counts = Mutex(Counts())
-
-    func take(_ port: Tag) -> Bool {
-        counts.withLock { counts in
-            guard counts.total < total, counts.ofPort[port, default: 0] < perPort else {
-                counts.refused &+= 1
-                return false
-            }
-            counts.total += 1
-            counts.ofPort[port, default: 0] += 1
-            return true
-        }
-    }
-
-    func give(back port: Tag) {
-        counts.withLock { counts in
-            counts.total -= 1
-            counts.ofPort.countDown(port)
-        }
-    }
-
-    func refuse() { counts.withLock { $0.refused &+= 1 } }
-    var refused: UInt64 { counts.withLock { $0.refused } }
-}
-
-/// Key of a row that packets teach, such as a station's location or a neighbor's MAC.
-protocol LearnedKey: Hashable, Sendable {
-    associatedtype Value: Equatable, Sendable
-    static var kind: RowKind { get }
-    /// Time for which an entry is kept after its last use, nanoseconds.
-    static func lifetime(_ value: Value) -> UInt64
-    /// Time for which the value applies, if that is shorter than its lifetime. The entry is then kept, but lookups don't find
-    /// it.
-    static func validity(_ value: Value) -> UInt64?
-    /// Hash of the key, the same on every host.
-    var digestKey: UInt64 { get }
-    var family: AddressFamily { get }
-    var tag: Tag { get }
-    /// Secondary keys, each of which finds one entry.
-    func secondaryKeys(_ value: Value) -> [UInt64]
-    /// Key of a list that several entries share.
-    var list: UInt64? { get }
-    /// The port, or another holder of a limit, that an entry counts for.
-    func port(_ value: Value) -> Tag
-    static func digest(_ value: Value) -> UInt64
-    func write(_ value: Value, into out: inout ByteWriter)
-    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes)
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value
-    func writeKey(into out: inout ByteWriter)
-    /// The fact to confirm before the entry expires; `nil` if it isn't confirmed.
-    func learned(_ value: Value) -> Learned?
-}
-
-extension LearnedKey {
-    func secondaryKeys(_ value: Value) -> [UInt64] { [] }
-    var list: UInt64? { nil }
-    static func validity(_ value: Value) -> UInt64? { nil }
-}
-
 /// Table of rows that packets teach. If two rows have the same key, the later stamp wins.
 ///
 /// Each host replicates an entry in use once an eighth of its lifetime has passed. Hosts that only receive it keep it an eighth
@@ -123,13 +50,12 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     /// - Parameter changed: called for each entry that is added, removed or replaced by another value. The table is locked
     ///   meanwhile.
-    init(_ replicationLog: ReplicationLog, _ bounds: LearnedBounds, changed: (@Sendable (Key) -> Void)? = nil) {
+    init(_ replicationLog: ReplicationLog, _ bounds: LearnedBounds = LearnedBounds(Key.limits), changed: (@Sendable (Key) -> Void)? = nil) {
         self.replicationLog = replicationLog
         self.bounds = bounds
         self.changed = changed
     }
 
-    var kind: RowKind { Key.kind }
     var digest: TableDigest { state.withLock { $0.digest } }
     var count: Int { state.withLock { $0.places.count } }
     func set(_ stamps: RowStamps) { state.withLock { $0.stamps = stamps } }
@@ -267,7 +193,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                     toggle(&state, Int32(place), isAdded: false, now)
                 }
             }
-            return tags
+            return Key.decidesFlows ? tags : []
         }
     }
 
@@ -311,6 +237,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         out.age(now, entry.replicatedUse)
     }
 
+    private func read(
+        _ reader: inout ByteReader, _ form: UInt8, older: UInt64 = 0
+    ) throws(MalformedBytes) -> (key: Key, value: Key.Value, stamp: RowStamp, age: UInt64) {
+        let key = try Key(reading: &reader, form)
+        return try (key, Key.value(reading: &reader), RowStamp(bits: reader.number()), reader.age(plus: older))
+    }
+
+    func skip(_ reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) { _ = try read(&reader, form) }
+
     func encode(_ place: Int32, entry: UInt64, now: UInt64, into out: inout ByteWriter) {
         let found = state.withLock { state -> Entry? in
             guard state.entries.indices.contains(Int(place)) else { return nil }
@@ -323,10 +258,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     func merge(
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
     ) throws(MalformedBytes) {
-        let key = try Key(reading: &reader, form)
-        let value = try Key.value(reading: &reader)
-        let stamp = RowStamp(bits: try reader.number())
-        let age = try reader.age(plus: older)
+        let (key, value, stamp, age) = try read(&reader, form, older: older)
         let used = now > age ? now - age : 0
         let isNews = state.withLock { state in
             state.stamps.follow(stamp.milliseconds, now: now)
@@ -362,10 +294,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     func renew(
         _ reader: inout ByteReader, _ form: UInt8, before: UInt64, now: UInt64, into out: inout ByteWriter
     ) throws(MalformedBytes) {
-        let key = try Key(reading: &reader, form)
-        _ = try Key.value(reading: &reader)
-        _ = try reader.raw(8)
-        _ = try reader.age()
+        let key = try read(&reader, form).key
         let found = state.withLock { state in state.places[key].map { state.entries[Int($0)] } }
         if let found, found.lastNotified <= before, found.expires > now { write(found, now, into: &out) }
     }

@@ -15,6 +15,8 @@ struct LeaseKey: LearnedKey {
     var bridge: Tag
 
     static var kind: RowKind { .lease }
+    static var limits: LearnedLimits { (StateLimits.leases, StateLimits.leasesPerPort) }
+    static var decidesFlows: Bool { false }
     static func lifetime(_ value: Value) -> UInt64 { UInt64(value.lease.seconds) * 1_000_000_000 }
     var digestKey: UInt64 { mix(address.high ^ bridge.bits, address.low &+ 0xd4c9_1ea5_e000_0019) }
     var family: AddressFamily { address.family }
@@ -34,27 +36,22 @@ struct LeaseKey: LearnedKey {
     static func digest(_ value: Value) -> UInt64 {
         mix(value.lease.client ^ value.port.bits, UInt64(value.lease.seconds) | 1 << 32)
     }
-    func writeKey(into out: inout ByteWriter) {
+    func write(_ value: Value, into out: inout ByteWriter) {
         out.words(address)
         out.number(bridge.bits)
-    }
-    func write(_ value: Value, into out: inout ByteWriter) {
-        writeKey(into: &out)
         out.number(value.lease.client)
         out.number(value.lease.seconds)
         out.number(value.port.bits)
-    }
-    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
-        address = try reader.words(RowForm.family(form))
-        bridge = try reader.tag()
-    }
-    init(address: IPAddress, bridge: Tag) {
-        self.address = address
-        self.bridge = bridge
     }
     static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value {
         Value(
             lease: Lease(client: try reader.number(), seconds: try reader.number()), port: try reader.tag())
     }
-    func learned(_ value: Value) -> Learned? { nil }
+}
+
+extension LeaseKey {
+    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
+        address = try reader.words(RowForm.family(form))
+        bridge = try reader.tag()
+    }
 }

@@ -14,22 +14,11 @@ struct NeighborKey: LearnedKey {
     var tag: Tag { .neighbor(address, port: port) }
     func port(_ value: MACAddress) -> Tag { port }
     static func digest(_ value: MACAddress) -> UInt64 { value.bits }
-    func writeKey(into out: inout ByteWriter) {
+    func write(_ value: MACAddress, into out: inout ByteWriter) {
         out.words(address)
         out.number(port.bits)
-    }
-    func write(_ value: MACAddress, into out: inout ByteWriter) {
-        writeKey(into: &out)
         out.number(UInt16(truncatingIfNeeded: value.bits >> 32))
         out.number(UInt32(truncatingIfNeeded: value.bits))
-    }
-    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
-        address = try reader.words(RowForm.family(form))
-        port = try reader.tag()
-    }
-    init(address: IPAddress, port: Tag) {
-        self.address = address
-        self.port = port
     }
     static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MACAddress {
         let high: UInt16 = try reader.number()
@@ -37,4 +26,11 @@ struct NeighborKey: LearnedKey {
         return MACAddress(bits: UInt64(high) << 32 | UInt64(low))
     }
     func learned(_ value: MACAddress) -> Learned? { .neighbor(address, mac: value, port: port) }
+}
+
+extension NeighborKey {
+    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
+        address = try reader.words(RowForm.family(form))
+        port = try reader.tag()
+    }
 }

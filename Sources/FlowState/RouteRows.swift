@@ -16,6 +16,8 @@ package struct RouteKey: LearnedKey {
     }
 
     static var kind: RowKind { .route }
+    static var limits: LearnedLimits { (StateLimits.routes, StateLimits.routesPerUplink) }
+    static var decidesFlows: Bool { false }
     /// Withdrawn routes are kept a quarter longer, so that no host can bring a withdrawn route back.
     static func lifetime(_ value: UplinkRoute) -> UInt64 {
         value.gateways.isEmpty ? StateLimits.routeLifetimeNanoseconds / 4 * 5 : StateLimits.routeLifetimeNanoseconds
@@ -32,13 +34,10 @@ package struct RouteKey: LearnedKey {
             mix($0 ^ $1.high, $1.low | 1 << 63)
         }
     }
-    func writeKey(into out: inout ByteWriter) {
+    func write(_ value: UplinkRoute, into out: inout ByteWriter) {
         out.number(UInt8(prefix.length))
         out.words(prefix.address)
         out.number(port.bits)
-    }
-    func write(_ value: UplinkRoute, into out: inout ByteWriter) {
-        writeKey(into: &out)
         out.number(value.metric)
         out.number(UInt8(value.gateways.count))
         for gateway in value.gateways {
@@ -67,7 +66,6 @@ package struct RouteKey: LearnedKey {
         }
         return UplinkRoute(gateways: gateways, metric: metric)
     }
-    func learned(_ value: UplinkRoute) -> Learned? { nil }
 }
 
 /// Keys of routes that changed since the last ``take()``.
@@ -119,16 +117,4 @@ extension StateTable {
 
     /// Sets the function that is called when there are changes to take. It must be quick, because it runs with locks held.
     package func onRouteNews(_ tell: (@Sendable () -> Void)?) { routeNews.set(tell) }
-}
-
-extension ByteReader {
-    /// Skips a route's gateways and its stamp.
-    mutating func skipGateways() throws(MalformedBytes) {
-        let count: UInt8 = try number()
-        for _ in 0..<count {
-            let form: UInt8 = try number()
-            _ = try words(RowForm.family(form))
-        }
-        _ = try raw(8)
-    }
 }

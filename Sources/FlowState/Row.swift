@@ -60,7 +60,12 @@ package enum LearnOutcome: Sendable, Equatable {
 /// A table of rows that hosts replicate to each other. A row keeps its place for life. Each row that this host replicated also
 /// keeps the number of its latest log entry.
 protocol RowTable: AnyObject, Sendable {
-    var kind: RowKind { get }
+    /// Sets this host's number and clock for the stamps of new rows.
+    func set(_ stamps: RowStamps)
+    /// Removes expired rows. Returns the tags of flows to decide again.
+    func expire(now: UInt64) -> [Tag]
+    /// Reads past a row, whose first byte `form` is already read.
+    func skip(_ reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes)
     /// Appends the row at a place if `entry` is still its latest log entry.
     func encode(_ place: Int32, entry: UInt64, now: UInt64, into out: inout ByteWriter)
     /// Reads a row, whose first byte `form` is already read, and merges it. Adds the tags of flows to decide again.
@@ -123,6 +128,14 @@ extension ByteWriter {
 }
 
 extension ByteReader {
+    /// Reads the first byte of a row or a key.
+    mutating func head() throws(MalformedBytes) -> (kind: RowKind, form: UInt8) {
+        let form: UInt8 = try number()
+        guard let kind = RowKind(rawValue: form & RowForm.kind) else {
+            throw MalformedBytes("a row of kind \(form & RowForm.kind)")
+        }
+        return (kind, form)
+    }
     mutating func words(_ family: AddressFamily) throws(MalformedBytes) -> IPAddress {
         if family == .ipv4 { return IPAddress(IPv4Address(bits: try number())) }
         return IPAddress(high: try number(), low: try number(), family: .ipv6)

@@ -10,36 +10,22 @@ extension StateTable {
         connections bounds: [Tag: ConnectionBounds], translations: [Tag: ConnectionBounds],
         lifetimes: [Tag: ConnectionLifetimes]
     ) {
-        connections.state.withLock { state in
-            state.table.setBounds(StateLimits.connectionBounds, byTenant: bounds)
-            state.table.lifetimesByZone = lifetimes
-        }
-        self.translations.state.withLock { state in
-            state.table.setBounds(StateLimits.translationBounds, byTenant: translations)
-            state.table.lifetimesByZone = lifetimes
-        }
+        connections.set(StateLimits.connectionBounds, byTenant: bounds, lifetimes)
+        self.translations.set(StateLimits.translationBounds, byTenant: translations, lifetimes)
     }
 
     /// Connections that match, at most `limit`, in no order.
     package func connections(
         limit: Int, where isMeant: @Sendable (ConnectionTable.Record) -> Bool
     ) -> [ConnectionTable.Record] {
-        connections.state.withLock { state in
-            var list: [ConnectionTable.Record] = []
-            state.table.forEach { if list.count < limit, isMeant($0) { list.append($0) } }
-            return list
-        }
+        connections.list(limit: limit, where: isMeant)
     }
 
     /// Translated connections that match, at most `limit`, in no order.
     package func translations(
         limit: Int, where isMeant: @Sendable (TranslationTable.Record) -> Bool
     ) -> [TranslationTable.Record] {
-        translations.state.withLock { state in
-            var list: [TranslationTable.Record] = []
-            state.table.forEach { if list.count < limit, isMeant($0) { list.append($0) } }
-            return list
-        }
+        translations.list(limit: limit, where: isMeant)
     }
 
     /// Numbers of connections and of refused ones by tenant. Translated connections are counted apart.
@@ -49,10 +35,7 @@ extension StateTable {
             translations: (counts: [Tag: Int], refused: [Tag: UInt64])
         )
     {
-        (
-            connections.state.withLock { $0.table.countsByTenant },
-            translations.state.withLock { $0.table.countsByTenant }
-        )
+        (connections.withRecords { $0.countsByTenant }, translations.withRecords { $0.countsByTenant })
     }
 
     /// Learned stations of a bridge, in no order.
@@ -62,18 +45,16 @@ extension StateTable {
         return list
     }
 
-    package func lifetimes(in zone: Tag) -> ConnectionLifetimes {
-        connections.state.withLock { $0.table.lifetimesByZone[zone] ?? $0.table.lifetimes }
-    }
+    package func lifetimes(in zone: Tag) -> ConnectionLifetimes { connections.withRecords { $0.lifetimes(in: zone) } }
 
     /// Known connections, and those refused because a limit was reached.
     package var connectionCount: (count: Int, refused: UInt64) {
-        connections.state.withLock { ($0.table.count, $0.table.refused) }
+        connections.state.withLock { ($0.table.count, $0.table.records.refused) }
     }
 
     /// Known translated connections, and those refused because a limit was reached.
     package var translationCount: (count: Int, refused: UInt64) {
-        translations.state.withLock { ($0.table.count, $0.table.refused) }
+        translations.state.withLock { ($0.table.count, $0.table.records.refused) }
     }
 
     /// Leased addresses, in no order. `ends` is on the monotonic clock, nanoseconds.

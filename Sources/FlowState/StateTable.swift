@@ -23,11 +23,11 @@ package final class StateTable: FlowStateView {
     let healths: LearnedRows<HealthKey>
     let groups: LearnedRows<GroupKey>
     let routes: LearnedRows<RouteKey>
-    let routeNews: RouteNews
+    let routeNews = RouteNews()
     let replicationLog = ReplicationLog()
-    let bounds = LearnedBounds()
+    let bounds = LearnedBounds(StationKey.limits)
     private let stamps = Mutex(RowStamps())
-    private let journal = Mutex<JournalInbox?>(nil)
+    let journal = Mutex<JournalInbox?>(nil)
     /// Neighbors that didn't answer, with the time until which they aren't probed again. This isn't replicated: each host
     /// probes for itself.
     let unreachable = Mutex<[Tag: UInt64]>([:])
@@ -47,21 +47,14 @@ package final class StateTable: FlowStateView {
         translations = TranslationRows(replicationLog, seed: seed, onPortsWanted: onPortsWanted)
         stations = LearnedRows(replicationLog, bounds)
         neighbors = LearnedRows(replicationLog, bounds)
-        affinities = LearnedRows(
-            replicationLog, LearnedBounds(total: StateLimits.affinities, perPort: StateLimits.affinitiesPerPool))
-        leases = LearnedRows(
-            replicationLog, LearnedBounds(total: StateLimits.leases, perPort: StateLimits.leasesPerPort))
-        healths = LearnedRows(
-            replicationLog, LearnedBounds(total: StateLimits.healths, perPort: StateLimits.healthsPerPool))
-        groups = LearnedRows(
-            replicationLog, LearnedBounds(total: StateLimits.groups, perPort: StateLimits.groupsPerPort))
-        let news = RouteNews()
-        routeNews = news
-        routes = LearnedRows(
-            replicationLog, LearnedBounds(total: StateLimits.routes, perPort: StateLimits.routesPerUplink),
-            changed: { news.add($0) })
+        affinities = LearnedRows(replicationLog)
+        leases = LearnedRows(replicationLog)
+        healths = LearnedRows(replicationLog)
+        groups = LearnedRows(replicationLog)
+        routes = LearnedRows(replicationLog) { [routeNews] in routeNews.add($0) }
     }
 
+    /// The list of tables. Stamps, expiry, replication, comparison and the journal reach every table through it.
     func table(_ kind: RowKind) -> any RowTable {
         switch kind {
         case .connection: connections
@@ -79,15 +72,7 @@ package final class StateTable: FlowStateView {
     /// Sets this host's number and clock for the stamps of new rows.
     package func set(_ stamps: RowStamps) {
         self.stamps.withLock { $0 = stamps }
-        connections.state.withLock { $0.table.stamps = stamps }
-        translations.state.withLock { $0.table.stamps = stamps }
-        stations.set(stamps)
-        neighbors.set(stamps)
-        affinities.set(stamps)
-        leases.set(stamps)
-        healths.set(stamps)
-        groups.set(stamps)
-        routes.set(stamps)
+        for kind in RowKind.allCases { table(kind).set(stamps) }
     }
 
     /// Clock of this host's stamps, milliseconds since 1970. Other hosts follow it.
@@ -275,19 +260,7 @@ package final class StateTable: FlowStateView {
 
     /// Removes expired entries. Returns the tags of flows to decide again.
     package func expire(now: UInt64) -> Set<Tag> {
-        var tags = Set(
-            connections.state.withLock { state in
-                state.now = max(state.now, now)
-                return state.table.expire(now: now, looking: StateLimits.connectionsLookedAt)
-            })
-        tags.formUnion(translations.expire(now: now))
-        tags.formUnion(stations.expire(now: now))
-        tags.formUnion(neighbors.expire(now: now))
-        _ = affinities.expire(now: now)
-        _ = leases.expire(now: now)
-        tags.formUnion(healths.expire(now: now))
-        tags.formUnion(groups.expire(now: now))
-        _ = routes.expire(now: now)
+        var tags = Set(RowKind.allCases.flatMap { table($0).expire(now: now) })
         unreachable.withLock { unreachable in
             for (neighbor, until) in unreachable where until <= now {
                 unreachable[neighbor] = nil
@@ -295,109 +268,5 @@ package final class StateTable: FlowStateView {
             }
         }
         return tags
-    }
-
-    // MARK: - Rows
-
-    /// Merges rows from another host. Adds the tags of flows to decide again.
-    ///
-    /// - Throws: when a row can't be read. The rows before it are merged.
-    package func merge(_ bytes: [UInt8], now: UInt64, _ news: inout Set<Tag>) throws(MalformedBytes) {
-        var ends: [Int] = []
-        try read(bytes, now: now, &news, &ends)
-        // Another host has just learned these neighbors: they may answer this host, too.
-        unreachable.withLock { unreachable in
-            if unreachable.isEmpty { return }
-            for tag in news { unreachable[tag] = nil }
-        }
-        if let journal = journal.withLock({ $0 }) { journal.add(bytes, ends) }
-    }
-
-    /// Merges rows. Adds the end of each to `ends`.
-    ///
-    /// - Parameter older: nanoseconds to add to the age in the rows.
-    package func read(
-        _ bytes: [UInt8], older: UInt64 = 0, now: UInt64, _ news: inout Set<Tag>, _ ends: inout [Int]
-    ) throws(MalformedBytes) {
-        var reader = ByteReader(bytes)
-        while !reader.isAtEnd {
-            let form: UInt8 = try reader.number()
-            guard let kind = RowKind(rawValue: form & RowForm.kind) else {
-                throw MalformedBytes("a row of kind \(form & RowForm.kind)")
-            }
-            try table(kind).merge(&reader, form, older: older, now: now, &news)
-            ends.append(bytes.count - reader.left)
-        }
-    }
-
-    /// Sends rows received from now on to a journal.
-    func setJournal(_ journal: JournalInbox?) { self.journal.withLock { $0 = journal } }
-
-    /// All rows that haven't expired, including those that only some hosts have.
-    package func allRows(now: UInt64) -> [UInt8] {
-        var out = ByteWriter()
-        for kind in RowKind.allCases {
-            let every = [Bool](repeating: true, count: TableDigest.buckets)
-            _ = table(kind).encode(buckets: every, all: true, from: 0, bytes: .max, now: now, into: &out)
-        }
-        return out.bytes
-    }
-
-    /// Returns the rows of up to 16 keys. Adds the tags of unknown ones.
-    package func find(
-        _ keys: [UInt8], now: UInt64, unknown: inout Set<Tag>
-    ) throws(MalformedBytes) -> [UInt8] {
-        var reader = ByteReader(keys)
-        var out = ByteWriter()
-        var count = 0
-        while !reader.isAtEnd, count < 16 {
-            let form: UInt8 = try reader.number()
-            guard let kind = RowKind(rawValue: form & RowForm.kind) else {
-                throw MalformedBytes("a key of kind \(form & RowForm.kind)")
-            }
-            var key = reader
-            let before = out.bytes.count
-            try table(kind).find(&reader, form, now: now, into: &out)
-            count += 1
-            if out.bytes.count == before {
-                var missed = key
-                var pair = key
-                // The two addresses have connections, and their rows are already being replicated to the requester.
-                if kind == .connection, try connections.hasPair(&pair, form) { continue }
-                if let tag = try StateTable.tag(of: &missed, kind, form) { unknown.insert(tag) }
-                continue
-            }
-            // The same device may also filter: the requester would ask for the connection next.
-            if kind == .translation, let (tuple, zone) = try translations.original(&key, form, now: now) {
-                connections.write(tuple, zone, now: now, into: &out)
-            }
-        }
-        return out.bytes
-    }
-
-    /// Tag of flows that wait for the connection of a key.
-    private static func tag(
-        of key: inout ByteReader, _ kind: RowKind, _ form: UInt8
-    ) throws(MalformedBytes) -> Tag? {
-        guard kind == .connection || kind == .translation else { return nil }
-        let ipProtocol: UInt8 = try key.number()
-        let zone = try key.tag()
-        let tuple = try key.sides(RowForm.family(form), ipProtocol)
-        return kind == .connection ? .connection(tuple, zone: zone) : .translation(tuple, zone: zone)
-    }
-
-    /// Encodes the rows of log entries in their current version. Without `isPush`, only rows for all hosts.
-    func rows(of entries: Range<UInt64>, isPush: Bool, now: UInt64) -> [UInt8] {
-        var handles: [(entry: UInt64, row: RowHandle)] = []
-        handles.reserveCapacity(entries.count)
-        replicationLog.replicator.withLock { replicator in
-            for entry in entries where isPush || replicator.isShared(entry) {
-                guard let bits = replicator.handle(entry), let row = RowHandle(bits: bits) else { continue }
-                handles.append((entry, row))
-            }
-        }
-        var out = ByteWriter()
-        for (entry, row) in handles { table(row.kind).encode(row.place, entry: entry, now: now, into: &out) }
-        return out.finish()
     }
 }

@@ -5,7 +5,8 @@ import Wire
 
 /// Table of translated connections. Two things beside it stay on this host: the ports that it may translate to, and the
 /// fragments under way.
-final class TranslationRows: RowTable {
+final class TranslationRows: TrackedRows {
+    typealias Record = TranslationTable.Record
     struct FragmentKey: Hashable {
         var name: FragmentName
         var zone: Tag
@@ -32,8 +33,7 @@ final class TranslationRows: RowTable {
         self.onPortsWanted = onPortsWanted
     }
 
-    var kind: RowKind { .translation }
-    var digest: TableDigest { state.withLock { $0.table.digest } }
+    static var kind: RowKind { .translation }
 
     /// Chooses an address and port for a source.
     func source(for request: SourceRequest) -> SourceChoice {
@@ -53,19 +53,8 @@ final class TranslationRows: RowTable {
             state.now = max(state.now, now)
             let noted = state.table.note(
                 use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, owner: owner, now: now)
-            let outcome: LearnOutcome
-            switch noted {
-            case .conflict: outcome = .conflict
-            case .full: outcome = .refused
-            case .known(isDue: false): outcome = .known
-            case .new, .known(isDue: true):
-                let place = state.table.last
-                let entry = replicationLog.append(
-                    RowHandle(.translation, place), state.table.isLastShared(), &newEntries)
-                state.table.setEntry(entry, of: place)
-                outcome = noted == .new ? .news : .known
-                if noted == .new, let balance = use.balance { state.turns[balance.pool, default: 0] &+= 1 }
-            }
+            let outcome = state.table.records.replicate(noted, as: .translation, replicationLog, &newEntries)
+            if outcome == .news, let balance = use.balance { state.turns[balance.pool, default: 0] &+= 1 }
             return (outcome, state.table.ports.isWanting)
         }
         if isWanting { onPortsWanted() }
@@ -100,114 +89,27 @@ final class TranslationRows: RowTable {
         }
     }
 
-    func encode(_ place: Int32, entry: UInt64, now: UInt64, into out: inout ByteWriter) {
-        let record = state.withLock { $0.table.record(at: place, entry: entry) }
-        if let record { write(record, now, into: &out) }
+    func withRecords<Result: Sendable>(_ body: @Sendable (inout ConnectionRecords<Record>) -> Result) -> Result {
+        state.withLock { body(&$0.table.records) }
     }
 
-    private func write(_ record: TranslationTable.Record, _ now: UInt64, into out: inout ByteWriter) {
-        out.number(RowForm.head(.translation, record.original.family))
-        out.number(record.original.ipProtocol)
-        out.number(record.zone.bits)
-        out.sides(record.original)
-        out.sides(record.reply)
-        out.number(record.stamp.bits)
-        out.number(record.life.milestones)
-        out.age(now, record.life.used)
+    func match(_ key: ConnectionKey, now: UInt64) -> Record? {
+        let (tuple, zone) = (key.tuple, key.zone)
+        return state.withLock { $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone) }
     }
 
-    func merge(
-        _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
-    ) throws(MalformedBytes) {
-        let ipProtocol: UInt8 = try reader.number()
-        let zone = try reader.tag()
-        let original = try reader.sides(RowForm.family(form), ipProtocol)
-        let reply = try reader.sides(RowForm.family(form), ipProtocol)
-        let stamp = RowStamp(bits: try reader.number())
-        let milestones: UInt8 = try reader.number()
-        let age = try reader.age(plus: older)
-        let tags = state.withLock { state in
+    func record(_ key: ConnectionKey) -> Record? {
+        let record = state.withLock { $0.table.record(key.tuple, zone: key.zone) }
+        return record?.original == key.tuple ? record : nil
+    }
+
+    func reply(of record: Record) -> ConnectionTuple? { record.reply }
+
+    func merge(_ row: ConnectionRow, now: UInt64) -> [Tag] {
+        state.withLock { state in
             state.now = max(state.now, now)
             return state.table.merge(
-                original, reply, zone: zone, stamp: stamp, milestones: milestones & 0x7f, age: age, now: now)
-        }
-        if let tags { news.formUnion(tags) }
-    }
-
-    func renew(
-        _ reader: inout ByteReader, _ form: UInt8, before: UInt64, now: UInt64, into out: inout ByteWriter
-    ) throws(MalformedBytes) {
-        let ipProtocol: UInt8 = try reader.number()
-        let zone = try reader.tag()
-        let original = try reader.sides(RowForm.family(form), ipProtocol)
-        _ = try reader.sides(RowForm.family(form), ipProtocol)
-        _ = try reader.raw(9)
-        _ = try reader.age()
-        let record = state.withLock { state -> TranslationTable.Record? in
-            guard let record = state.table.record(original, zone: zone), record.original == original,
-                record.life.lastNotified <= before, state.table.expiry(record) > now
-            else { return nil }
-            return record
-        }
-        if let record { write(record, now, into: &out) }
-    }
-
-    func find(
-        _ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter
-    ) throws(MalformedBytes) {
-        if let record = try named(&reader, form, now) { write(record, now, into: &out) }
-    }
-
-    /// Reads a key and returns the original tuple of its connection, which is the one before translation.
-    func original(
-        _ reader: inout ByteReader, _ form: UInt8, now: UInt64
-    ) throws(MalformedBytes) -> (tuple: ConnectionTuple, zone: Tag)? {
-        guard let record = try named(&reader, form, now) else { return nil }
-        return (record.original, record.zone)
-    }
-
-    /// Reads a key and returns its connection if it is known.
-    private func named(
-        _ reader: inout ByteReader, _ form: UInt8, _ now: UInt64
-    ) throws(MalformedBytes) -> TranslationTable.Record? {
-        let ipProtocol: UInt8 = try reader.number()
-        let zone = try reader.tag()
-        let tuple = try reader.sides(RowForm.family(form), ipProtocol)
-        return state.withLock { state in
-            state.table.find(tuple, zone: zone, now: now) == nil ? nil : state.table.record(tuple, zone: zone)
-        }
-    }
-
-    /// Writes the key of a wanted connection. The tuple is that of a packet on either side of the router.
-    static func key(_ tuple: ConnectionTuple, _ zone: Tag, into out: inout ByteWriter) {
-        out.number(RowForm.head(.translation, tuple.family))
-        out.number(tuple.ipProtocol)
-        out.number(zone.bits)
-        out.sides(tuple)
-    }
-
-    func encode(
-        buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64,
-        into out: inout ByteWriter
-    ) -> Int32? {
-        var place = place
-        while true {
-            var records: [TranslationTable.Record] = []
-            let next = state.withLock { state -> Int32? in
-                state.table.records(from: place, looking: 8192) { record in
-                    guard all || record.life.isShared,
-                        buckets[TableDigest.bucket(TableDigest.key(record.original, record.zone))],
-                        all
-                            ? state.table.expiry(record) > now
-                            : state.table.end(record) > now &+ StateLimits.comparedNanoseconds
-                    else { return }
-                    records.append(record)
-                }
-            }
-            for record in records { write(record, now, into: &out) }
-            guard let next else { return nil }
-            if out.bytes.count >= limit { return next }
-            place = next
+                row.key.tuple, row.reply, zone: row.key.zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now) ?? []
         }
     }
 }

@@ -42,39 +42,19 @@ package struct TableDigest: Sendable {
     }
 }
 
+extension ConnectionRecord {
+    /// Key in a ``TableDigest``, the same on all hosts and for both directions.
+    package var digestKey: UInt64 { mix(original.hash(0x5e1f_a6e0_0000_0001), zone.bits) }
+    fileprivate var digestValue: UInt64 { mix(stamp.bits ^ tuplesHash, UInt64(life.milestones) | 1 << 32) }
+}
+
+/// Only connections that all hosts share are summed.
 extension TableDigest {
-    /// Key of a connection, the same on all hosts and for both directions.
-    package static func key(_ tuple: ConnectionTuple, _ zone: Tag) -> UInt64 {
-        mix(tuple.hash(0x5e1f_a6e0_0000_0001), zone.bits)
+    mutating func add(_ record: some ConnectionRecord, _ now: UInt64) {
+        if record.life.isShared { toggle(record.digestKey, record.digestValue, record.stamp.origin, 1, now) }
     }
 
-    mutating func add(_ record: ConnectionTable.Record, _ now: UInt64) {
-        guard record.life.isShared else { return }
-        add(key: TableDigest.key(record.tuple, record.zone), value: value(record), origin: record.stamp.origin, now)
-    }
-
-    mutating func remove(_ record: ConnectionTable.Record, _ now: UInt64) {
-        guard record.life.isShared else { return }
-        remove(key: TableDigest.key(record.tuple, record.zone), value: value(record), origin: record.stamp.origin, now)
-    }
-
-    private func value(_ record: ConnectionTable.Record) -> UInt64 {
-        mix(record.stamp.bits ^ record.tuple.directedHash(1), UInt64(record.life.milestones) | 1 << 32)
-    }
-
-    mutating func add(_ record: TranslationTable.Record, _ now: UInt64) {
-        guard record.life.isShared else { return }
-        add(key: TableDigest.key(record.original, record.zone), value: value(record), origin: record.stamp.origin, now)
-    }
-
-    mutating func remove(_ record: TranslationTable.Record, _ now: UInt64) {
-        guard record.life.isShared else { return }
-        remove(
-            key: TableDigest.key(record.original, record.zone), value: value(record), origin: record.stamp.origin, now)
-    }
-
-    private func value(_ record: TranslationTable.Record) -> UInt64 {
-        let sides = mix(record.original.directedHash(1), record.reply.directedHash(2))
-        return mix(record.stamp.bits ^ sides, UInt64(record.life.milestones) | 1 << 32)
+    mutating func remove(_ record: some ConnectionRecord, _ now: UInt64) {
+        if record.life.isShared { toggle(record.digestKey, record.digestValue, record.stamp.origin, -1, now) }
     }
 }

@@ -23,10 +23,10 @@ private final class Table {
     }
     func expire(now: UInt64, looking count: Int) -> [Wire.Tag] { table.expire(now: now, looking: count) }
     func expiry(_ tuple: ConnectionTuple, zone: Wire.Tag) -> UInt64? {
-        table.record(tuple, zone: zone).map { table.expiry($0) }
+        table.record(tuple, zone: zone).map { table.records.expiry($0) }
     }
     var count: Int { table.count }
-    var refused: UInt64 { table.refused }
+    var refused: UInt64 { table.records.refused }
 }
 
 @Suite struct ConnectionTests {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import FlowTables
 import TestSupport
 import Testing
@@ -10,7 +11,7 @@ import Wire
         private var table = ConnectionTable(seed: 3, limit: 64)
         private var next: UInt32 = 1
         init(_ standard: ConnectionBounds, _ byTenant: [Wire.Tag: ConnectionBounds] = [:]) {
-            table.setBounds(standard, byTenant: byTenant)
+            table.records.setBounds(standard, byTenant: byTenant)
         }
         /// Begins connections at a port of a tenant until one is refused; how many there were.
         func fill(_ tenant: String, _ port: UInt64, upTo most: Int) -> Int {
@@ -27,8 +28,8 @@ import Wire
         }
         func expireAll() { while !table.expire(now: 1_000_000_000_000, looking: 100).isEmpty {} }
         var count: Int { table.count }
-        func counts(_ tenant: String) -> Int { table.countsByTenant.counts[.tenant(tenant)] ?? 0 }
-        func refused(_ tenant: String) -> UInt64 { table.countsByTenant.refused[.tenant(tenant)] ?? 0 }
+        func counts(_ tenant: String) -> Int { table.records.countsByTenant.counts[.tenant(tenant)] ?? 0 }
+        func refused(_ tenant: String) -> UInt64 { table.records.countsByTenant.refused[.tenant(tenant)] ?? 0 }
     }
 
     @Test func `a port and a tenant have what they may have and no more, and what ends is given back`() {
@@ -62,7 +63,7 @@ import Wire
         settings.lifetimes = [.udp: 5, .unanswered: 2]
         var table = ConnectionTable(seed: 1, limit: 10)
         let (own, other) = (Wire.Tag(bits: 1), Wire.Tag(bits: 2))
-        table.lifetimesByZone = [own: ConnectionLifetimes(settings)]
+        table.records.lifetimesByZone = [own: ConnectionLifetimes(settings)]
         let tuple = ConnectionTuple(
             source: IPAddress(IPv4Address(bits: 7)), destination: IPAddress(IPv4Address(bits: 1)), sourcePort: 1,
             destinationPort: 2, ipProtocol: 17)

@@ -2,105 +2,51 @@
 import Topology
 import Wire
 
-/// A translated connection, found by a packet.
-public struct TranslationMatch: Sendable, Hashable {
-    /// Direction of a packet.
-    public enum Side: UInt8, Sendable {
-        /// From the client, like the first packet.
-        case original
-        /// Back to the client.
-        case reply
-    }
-    /// Tuple of the client's packets as they reach the router.
-    public var original: ConnectionTuple
-    /// Tuple of answers as they reach the router.
-    public var reply: ConnectionTuple
-    /// Direction of the packet that found it.
-    public var side: Side
-    /// Whether a side has sent FIN or RST. A SYN then begins another connection.
-    public var isEnding: Bool
-
-    public init(
-        original: ConnectionTuple, reply: ConnectionTuple, side: Side, isEnding: Bool = false
-    ) {
-        self.original = original
-        self.reply = reply
-        self.side = side
-        self.isEnding = isEnding
-    }
-}
-
 /// Translated connections of routers, by the tuples that packets have as they reach the router from either side. A value with one
 /// owner, which passes in the time.
 ///
 /// A tuple belongs to one connection of its zone at most. So an external port is free toward a remote end if no connection has it
 /// there, and can serve many remote ends.
-public struct TranslationTable: ~Copyable {
+package struct TranslationTable: ~Copyable {
     /// One translated connection.
-    public struct Record: Sendable {
-        public var zone: Tag
+    package struct Record: ConnectionRecord {
+        package var zone: Tag
         /// Tuple of the client's packets as they reach the router.
-        public var original: ConnectionTuple
+        package var original: ConnectionTuple
         /// Tuple of answers as they reach the router.
-        public var reply: ConnectionTuple
-        public var life: ConnectionLife
-        /// Time and host of its beginning.
-        public var stamp: RowStamp
-        /// Entry of the replication log that last announced it; 0: none.
-        var entry: UInt64 = 0
+        package var reply: ConnectionTuple
+        package var life: ConnectionLife
+        package var stamp: RowStamp
+        package var entry: UInt64 = 0
         /// Place in ``ConnectionQuota`` that it is counted at.
         var owner: UInt32
         /// Index in ``TranslationPorts/pools`` of its external port; -1: the source isn't translated.
         var pool: Int32
         /// Whether it has expired here. The record then only reserves its port, until the connection has expired on all hosts.
-        var isReserved = false
-        var isTaken = true
+        package var isReserved = false
+        package var isTaken = true
+
+        package var tuplesHash: UInt64 { mix(original.directedHash(1), reply.directedHash(2)) }
     }
 
-    /// Result of noting a packet.
-    public enum Outcome: Sendable, Equatable {
-        case new
-        /// The connection goes on. `isDue`: other hosts should be notified.
-        case known(isDue: Bool)
-        /// Another connection has one of the tuples.
-        case conflict
-        case full
-    }
-
-    private var records = Slab<Record>()
+    package var records: ConnectionRecords<Record>
     private var redirected = RedirectedCounts()
-    private var index: HashIndex
+    private var index = HashIndex()
     var mappings = SourceMappings()
     let seed: UInt64
     /// Ports that this host may translate sources to.
     package var ports = TranslationPorts()
-    public var lifetimes = ConnectionLifetimes()
-    /// Lifetimes in zones with settings of their own.
-    public var lifetimesByZone: [Tag: ConnectionLifetimes] = [:]
-    private var quota = ConnectionQuota(ConnectionBounds(perPort: .max, perTenant: .max))
-    /// Maximum of ``count`` and ``reserved`` together.
-    public let limit: Int
     /// Number of connections that haven't expired.
-    public private(set) var count = 0
+    package private(set) var count = 0
     /// Number of expired connections that still reserve their ports.
-    public private(set) var reserved = 0
-    /// Number of connections refused because a limit was reached.
-    public private(set) var refused: UInt64 = 0
-    private var cursor: Int32 = 0
-    /// Makes stamps for connections that begin here.
-    public var stamps = RowStamps()
-    /// Sums of the connections that all hosts share.
-    package private(set) var digest = TableDigest()
-    /// Place of the connection that was noted or merged last.
-    public private(set) var last: Int32 = -1
+    package private(set) var reserved = 0
 
     /// An empty table.
     ///
     /// - Parameter seed: a secret of this process.
-    public init(seed: UInt64, limit: Int) {
+    package init(seed: UInt64, limit: Int) {
         self.seed = seed
-        self.limit = limit
-        index = HashIndex()
+        records = ConnectionRecords(limit: limit)
     }
 
     @inline(__always)
@@ -115,7 +61,7 @@ public struct TranslationTable: ~Copyable {
 
     /// The connection that a packet belongs to, unless it has expired. The method is `mutating` only to use the table in place
     /// instead of a copy.
-    public mutating func find(_ tuple: ConnectionTuple, zone: Tag, now: UInt64) -> TranslationMatch? {
+    package mutating func find(_ tuple: ConnectionTuple, zone: Tag, now: UInt64) -> TranslationMatch? {
         guard let slot = slot(hash(tuple, zone)), slot.pointee.zone == zone, !isOver(slot, now) else { return nil }
         let side: TranslationMatch.Side
         if tuple == slot.pointee.original {
@@ -131,7 +77,7 @@ public struct TranslationTable: ~Copyable {
     }
 
     /// The record of a connection, found by either of its tuples.
-    public func record(_ tuple: ConnectionTuple, zone: Tag) -> Record? {
+    package func record(_ tuple: ConnectionTuple, zone: Tag) -> Record? {
         guard let slot = slot(hash(tuple, zone)), slot.pointee.zone == zone,
             slot.pointee.original == tuple || slot.pointee.reply == tuple
         else { return nil }
@@ -149,7 +95,7 @@ public struct TranslationTable: ~Copyable {
     }
 
     /// Whether no connection has this tuple for its answers.
-    public mutating func isFree(_ reply: ConnectionTuple, zone: Tag) -> Bool { index[hash(reply, zone)] == nil }
+    package mutating func isFree(_ reply: ConnectionTuple, zone: Tag) -> Bool { index[hash(reply, zone)] == nil }
 
     /// Notes a packet: begins its connection, or keeps it alive.
     ///
@@ -157,10 +103,10 @@ public struct TranslationTable: ~Copyable {
     ///   - isReturn: whether the packet goes to the client.
     ///   - flags: TCP flags of the packet, or of all packets since the last call.
     ///   - owner: port and tenant that a new connection is counted to.
-    public mutating func note(
+    package mutating func note(
         _ original: ConnectionTuple, _ reply: ConnectionTuple, zone: Tag, isReturn: Bool, flags: UInt16 = 0,
         owner: ConnectionOwner? = nil, now: UInt64
-    ) -> Outcome {
+    ) -> NoteOutcome {
         let flags = UInt8(truncatingIfNeeded: flags)
         let (first, second) = (hash(original, zone), hash(reply, zone))
         var before = RowStamp.none
@@ -168,16 +114,16 @@ public struct TranslationTable: ~Copyable {
             guard slot.pointee.zone == zone else { return .conflict }
             let isOver = isOver(slot, now)
             if slot.pointee.original == original, slot.pointee.reply == reply {
-                last = Int32(truncatingIfNeeded: index[first] ?? 0)
+                records.last = Int32(truncatingIfNeeded: index[first] ?? 0)
                 if isOver || slot.pointee.life.isOver(for: flags) {
-                    guard bringBack(slot, owner, now) else { return .full }
+                    guard bringBack(slot, owner, now) else { return .refused }
                     slot.pointee.life = ConnectionLife(original.ipProtocol, flags, now)
-                    slot.pointee.stamp = stamps.next(after: slot.pointee.stamp, now: now)
-                    digest.add(slot.pointee, now)
+                    slot.pointee.stamp = records.stamps.next(after: slot.pointee.stamp, now: now)
+                    records.digest.add(slot.pointee, now)
                     return .new
                 }
-                if slot.pointee.pool >= 0 { mappings.keep(last, slot.pointee) }
-                return .known(isDue: go(on: slot, flags, isReturn, now))
+                if slot.pointee.pool >= 0 { mappings.keep(records.last, slot.pointee) }
+                return .known(isDue: records.keepAlive(slot, flags, isReturn: isReturn, now: now))
             }
             // A connection that a changed rule translates differently begins again. A live connection of others stays.
             guard slot.pointee.original == original || isOver else { return .conflict }
@@ -189,38 +135,32 @@ public struct TranslationTable: ~Copyable {
             before = max(before, slot.pointee.stamp)
             remove(Int32(truncatingIfNeeded: index[second] ?? 0), now)
         }
-        guard let place = quota.take(owner, total: count + reserved, limit: limit) else {
-            refused &+= 1
-            return .full
-        }
+        guard let place = records.admit(owner, total: count + reserved) else { return .refused }
         insert(
             Record(
                 zone: zone, original: original, reply: reply, life: ConnectionLife(original.ipProtocol, flags, now),
-                stamp: stamps.next(after: before, now: now), owner: place, pool: -1), first, second, now)
+                stamp: records.stamps.next(after: before, now: now), owner: place, pool: -1), first, second, now)
         return .new
     }
 
     private mutating func insert(_ record: Record, _ first: UInt64, _ second: UInt64, _ now: UInt64) {
-        last = records.take()
-        let slot = records[last]
-        slot.initialize(to: record)
+        let slot = records.insert(record, now: now)
         let isOther =
             record.reply.destination != record.original.source
             || record.reply.destinationPort != record.original.sourcePort
         if isOther {
             slot.pointee.pool = ports.use(
                 record.zone, record.reply.destination, record.reply.destinationPort, now: now)
-            mappings.add(last, record)
+            mappings.add(records.last, record)
         }
-        index[first] = UInt64(last)
-        index[second] = UInt64(last)
+        index[first] = UInt64(records.last)
+        index[second] = UInt64(records.last)
         count += 1
         redirected.change(record, by: 1)
-        if record.life.isShared { digest.add(record, now) }
     }
 
     /// Number of connections redirected to a port of a machine.
-    public func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int {
+    package func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int {
         redirected.count(of: address, port: port, ipProtocol: ipProtocol, zone: zone)
     }
 
@@ -232,20 +172,21 @@ public struct TranslationTable: ~Copyable {
     /// had it.
     ///
     /// - Returns: tags of what changed; `nil` if there is no room.
-    public mutating func merge(
+    package mutating func merge(
         _ original: ConnectionTuple, _ reply: ConnectionTuple, zone: Tag, stamp: RowStamp, milestones: UInt8,
         age: UInt64, now: UInt64
     ) -> [Tag]? {
         let (first, second) = (hash(original, zone), hash(reply, zone))
         let used = now > age ? now - age : 0
         let life = ConnectionLife(original.ipProtocol, milestones: milestones, used: used)
-        stamps.follow(stamp.milliseconds, now: now)
+        records.stamps.follow(stamp.milliseconds, now: now)
+        // Rows of expired connections must not bring them back.
+        guard records.lifetimes(in: zone).isKnown(life, age: age) else { return [] }
         if let slot = slot(first), slot.pointee.zone == zone, slot.pointee.original == original,
             slot.pointee.reply == reply
         {
-            last = Int32(truncatingIfNeeded: index[first] ?? 0)
-            guard isKnown(zone, life, age),
-                stamp == slot.pointee.stamp
+            records.last = Int32(truncatingIfNeeded: index[first] ?? 0)
+            guard stamp == slot.pointee.stamp
                     || slot.pointee.life.givesWay(to: life, stamp, from: slot.pointee.stamp) == true
             else { return [] }
             let isOver = isOver(slot, now)
@@ -257,10 +198,9 @@ public struct TranslationTable: ~Copyable {
                 slot.pointee.stamp = stamp
                 slot.pointee.entry = 0
             }
-            digest.add(slot.pointee, now)
+            records.digest.add(slot.pointee, now)
             return isOver ? [.translation(original, zone: zone), .translation(reply, zone: zone)] : []
         }
-        guard isKnown(zone, life, age) else { return [] }
         // Connections with one of these tuples must have expired, or be earlier.
         let inTheWay = [first, second].compactMap { slot($0) }
         let rank = mix(original.directedHash(1), reply.directedHash(2))
@@ -270,7 +210,7 @@ public struct TranslationTable: ~Copyable {
                 // Two hosts with the same number may begin connections at the same time: compare hashes, so that all hosts choose
                 // the same.
                 return other.pointee.life.givesWay(to: life, stamp, from: other.pointee.stamp)
-                    ?? (mix(other.pointee.original.directedHash(1), other.pointee.reply.directedHash(2)) < rank)
+                    ?? (other.pointee.tuplesHash < rank)
             })
         else { return [] }
         var news: [Tag] = [.translation(original, zone: zone), .translation(reply, zone: zone)]
@@ -285,10 +225,7 @@ public struct TranslationTable: ~Copyable {
             news += [.translation(record.original, zone: record.zone), .translation(record.reply, zone: record.zone)]
             displace(Int32(truncatingIfNeeded: place), by: second, now)
         }
-        guard let place = quota.take(nil, total: count + reserved, limit: limit) else {
-            refused &+= 1
-            return nil
-        }
+        guard let place = records.admit(nil, total: count + reserved) else { return nil }
         insert(
             Record(
                 zone: zone, original: original, reply: reply, life: life, stamp: stamp, owner: place, pool: -1), first,
@@ -298,56 +235,7 @@ public struct TranslationTable: ~Copyable {
 
     @inline(__always)
     private func isOver(_ slot: UnsafeMutablePointer<Record>, _ now: UInt64) -> Bool {
-        slot.pointee.isReserved || now >= expiry(slot.pointee.zone, slot.pointee.life)
-    }
-
-    /// Whether all hosts should know the connection that was noted last. `mutating` only to use the table in place.
-    public mutating func isLastShared() -> Bool { records[last].pointee.life.isShared }
-
-    /// Visits `count` places, beginning at `place`. Returns the place to continue at; `nil` at the end.
-    public func records(from place: Int32, looking count: Int32, _ body: (Record) -> Void) -> Int32? {
-        var place = max(0, min(place, records.end))
-        let end = records.end - place > count ? place + count : records.end
-        while place < end {
-            let record = records[place]
-            if record.pointee.isTaken, !record.pointee.isReserved { body(record.pointee) }
-            place += 1
-        }
-        return end < records.end ? end : nil
-    }
-
-    /// Sets the entry of the replication log that announced a connection.
-    public mutating func setEntry(_ entry: UInt64, of place: Int32) { records[place].pointee.entry = entry }
-
-    /// The connection at a place, if `entry` is still the one that last announced it.
-    public func record(at place: Int32, entry: UInt64) -> Record? {
-        guard place >= 0, place < records.end, records[place].pointee.isTaken, records[place].pointee.entry == entry
-        else { return nil }
-        return records[place].pointee
-    }
-
-    /// Keeps a connection alive. Returns whether other hosts should be notified.
-    private mutating func go(
-        on slot: UnsafeMutablePointer<Record>, _ flags: UInt8, _ isReturn: Bool, _ now: UInt64
-    ) -> Bool {
-        if slot.pointee.life.isRevived(by: flags, isReturn: isReturn, now: now) {
-            digest.remove(slot.pointee, now)
-            slot.pointee.life = slot.pointee.life.revived(now: now)
-            slot.pointee.stamp = stamps.next(after: slot.pointee.stamp, isBeginning: false, now: now)
-            digest.add(slot.pointee, now)
-            return true
-        }
-        var life = slot.pointee.life
-        let before = life.milestones
-        life.note(flags, isReturn: isReturn, now: now)
-        let isTurn = life.milestones != before
-        let lifetimes = lifetimesByZone.isEmpty ? lifetimes : lifetimesByZone[slot.pointee.zone] ?? lifetimes
-        let isDue = isTurn || life.lastNotified == 0 || now >= life.lastNotified &+ lifetimes.notificationInterval(of: life)
-        if isDue { life.lastNotified = now }
-        if isTurn { digest.remove(slot.pointee, now) }
-        slot.pointee.life = life
-        if isTurn { digest.add(slot.pointee, now) }
-        return isDue
+        slot.pointee.isReserved || now >= records.expiry(slot.pointee)
     }
 
     private mutating func remove(_ place: Int32, _ now: UInt64) {
@@ -360,7 +248,7 @@ public struct TranslationTable: ~Copyable {
             ports.leave(record.pool, record.reply.destinationPort, now: record.life.used)
             mappings.remove(place, record)
         }
-        records.give(back: place)
+        records.slab.give(back: place)
         reserved -= 1
     }
 
@@ -380,8 +268,8 @@ public struct TranslationTable: ~Copyable {
     /// Marks a connection as expired. It isn't counted any longer, and only reserves its port.
     private mutating func retire(_ slot: UnsafeMutablePointer<Record>, _ now: UInt64) {
         if slot.pointee.isReserved { return }
-        digest.remove(slot.pointee, now)
-        quota.give(back: slot.pointee.owner)
+        records.digest.remove(slot.pointee, now)
+        records.quota.give(back: slot.pointee.owner)
         slot.pointee.owner = ConnectionQuota.nobody
         slot.pointee.isReserved = true
         redirected.change(slot.pointee, by: -1)
@@ -395,13 +283,10 @@ public struct TranslationTable: ~Copyable {
         _ slot: UnsafeMutablePointer<Record>, _ owner: ConnectionOwner?, _ now: UInt64
     ) -> Bool {
         guard slot.pointee.isReserved else {
-            digest.remove(slot.pointee, now)
+            records.digest.remove(slot.pointee, now)
             return true
         }
-        guard let place = quota.take(owner, total: count, limit: limit) else {
-            refused &+= 1
-            return false
-        }
+        guard let place = records.admit(owner, total: count) else { return false }
         slot.pointee.owner = place
         slot.pointee.isReserved = false
         redirected.change(slot.pointee, by: 1)
@@ -410,70 +295,25 @@ public struct TranslationTable: ~Copyable {
         return true
     }
 
-    @inline(__always)
-    private func expiry(_ zone: Tag, _ life: ConnectionLife) -> UInt64 {
-        lifetimesByZone.isEmpty
-            ? lifetimes.expiry(of: life) : (lifetimesByZone[zone] ?? lifetimes).expiry(of: life)
-    }
-
-    private func isKnown(_ zone: Tag, _ life: ConnectionLife, _ age: UInt64) -> Bool {
-        (lifetimesByZone[zone] ?? lifetimes).isKnown(life, age: age)
-    }
-
-    /// Expiry time on the host that keeps the connection alive. Other hosts hold it a quarter longer.
-    public func end(_ record: Record) -> UInt64 { (lifetimesByZone[record.zone] ?? lifetimes).end(of: record.life) }
-
-    /// Expiry time on this host.
-    public func expiry(_ record: Record) -> UInt64 { expiry(record.zone, record.life) }
-
     /// Removes expired connections among the next `count` places. Returns their tags.
-    public mutating func expire(now: UInt64, looking count: Int) -> [Tag] {
+    package mutating func expire(now: UInt64, looking count: Int) -> [Tag] {
         var gone: [Tag] = []
-        for _ in 0..<min(count, Int(records.end)) {
-            if cursor >= records.end { cursor = 0 }
-            let record = records[cursor]
+        for place in records.expired(now: now, looking: count) {
+            let record = records[place]
             let zone = record.pointee.zone
-            if record.pointee.isTaken, now >= expiry(zone, record.pointee.life) {
-                if !record.pointee.isReserved {
-                    gone.append(.translation(record.pointee.original, zone: zone))
-                    gone.append(.translation(record.pointee.reply, zone: zone))
-                    retire(record, now)
-                }
-                // Other hosts may have seen later packets, and hold the connection longer. Until it has expired there, they would
-                // take an answer to another connection on this port for an answer to this one.
-                let lifetimes = lifetimesByZone.isEmpty ? lifetimes : lifetimesByZone[zone] ?? lifetimes
-                let (pool, port) = (record.pointee.pool, record.pointee.reply.destinationPort)
-                if pool < 0 || !ports.holds(pool, port) || now >= lifetimes.reservation(of: record.pointee.life) {
-                    remove(cursor, now)
-                }
+            if !record.pointee.isReserved {
+                gone.append(.translation(record.pointee.original, zone: zone))
+                gone.append(.translation(record.pointee.reply, zone: zone))
+                retire(record, now)
             }
-            cursor += 1
+            // Other hosts may have seen later packets, and hold the connection longer. Until it has expired there, they would
+            // take an answer to another connection on this port for an answer to this one.
+            let lifetimes = records.lifetimes(in: zone)
+            let (pool, port) = (record.pointee.pool, record.pointee.reply.destinationPort)
+            if pool < 0 || !ports.holds(pool, port) || now >= lifetimes.reservation(of: record.pointee.life) {
+                remove(place, now)
+            }
         }
         return gone
-    }
-
-    /// Visits all connections that haven't expired, in no order.
-    public func forEach(_ body: (Record) -> Void) {
-        for place in 0..<records.end {
-            let record = records[place]
-            if record.pointee.isTaken, !record.pointee.isReserved { body(record.pointee) }
-        }
-    }
-
-    /// Sets the limits for ports and tenants. Existing connections stay.
-    public mutating func setBounds(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds]) {
-        quota.standard = standard
-        quota.bounds = byTenant
-    }
-
-    /// Number of connections, and of refused ones, by tenant.
-    public var countsByTenant: (counts: [Tag: Int], refused: [Tag: UInt64]) { (quota.counts, quota.refused) }
-}
-
-extension Tag {
-    /// A translated connection, by its tuple on one side of the router.
-    @inlinable
-    public static func translation(_ tuple: ConnectionTuple, zone: Tag) -> Tag {
-        Tag(bits: mix(tuple.directedHash(0x4a70_0000_0000_0013), zone.bits))
     }
 }

@@ -40,6 +40,12 @@ package struct FragmentName: Sendable, Hashable {
 }
 
 extension Tag {
+    /// A translated connection, by its tuple on one side of the router.
+    @inlinable
+    public static func translation(_ tuple: ConnectionTuple, zone: Tag) -> Tag {
+        Tag(bits: mix(tuple.directedHash(0x4a70_0000_0000_0013), zone.bits))
+    }
+
     /// Whether a router has noted connections to a machine's own address.
     package static func direct(_ address: IPAddress, zone: Tag) -> Tag {
         Tag(bits: mix(address.high ^ address.low ^ 0xd12e_c700_0000_0029, zone.bits))
@@ -74,4 +80,32 @@ package struct BalanceChoice: Sendable, Hashable {
 package enum TranslationForm {
     /// Marks an ICMP query's type in the place of a port.
     package static let query: UInt16 = 0x8000
+}
+
+/// A translated connection, found by a packet.
+public struct TranslationMatch: Sendable, Hashable {
+    /// Direction of a packet.
+    public enum Side: UInt8, Sendable {
+        /// From the client, like the first packet.
+        case original
+        /// Back to the client.
+        case reply
+    }
+    /// Tuple of the client's packets as they reach the router.
+    public var original: ConnectionTuple
+    /// Tuple of answers as they reach the router.
+    public var reply: ConnectionTuple
+    /// Direction of the packet that found it.
+    public var side: Side
+    /// Whether a side has sent FIN or RST. A SYN then begins another connection.
+    public var isEnding: Bool
+
+    public init(
+        original: ConnectionTuple, reply: ConnectionTuple, side: Side, isEnding: Bool = false
+    ) {
+        self.original = original
+        self.reply = reply
+        self.side = side
+        self.isEnding = isEnding
+    }
 }

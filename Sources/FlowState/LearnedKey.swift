@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+import FlowTables
+import Synchronization
+import Wire
+
+/// Key of a row that packets teach, such as a station's location or a neighbor's MAC.
+protocol LearnedKey: Hashable, Sendable {
+    associatedtype Value: Equatable, Sendable
+    static var kind: RowKind { get }
+    static var limits: LearnedLimits { get }
+    /// Whether flows depend on entries, so that they are decided again when one expires.
+    static var decidesFlows: Bool { get }
+    /// Time for which an entry is kept after its last use, nanoseconds.
+    static func lifetime(_ value: Value) -> UInt64
+    /// Time for which the value applies, if that is shorter than its lifetime. The entry is then kept, but lookups don't find
+    /// it.
+    static func validity(_ value: Value) -> UInt64?
+    /// Hash of the key, the same on every host.
+    var digestKey: UInt64 { get }
+    var family: AddressFamily { get }
+    var tag: Tag { get }
+    /// Secondary keys, each of which finds one entry.
+    func secondaryKeys(_ value: Value) -> [UInt64]
+    /// Key of a list that several entries share.
+    var list: UInt64? { get }
+    /// The port, or another holder of a limit, that an entry counts for.
+    func port(_ value: Value) -> Tag
+    static func digest(_ value: Value) -> UInt64
+    func write(_ value: Value, into out: inout ByteWriter)
+    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes)
+    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value
+    /// The fact to confirm before the entry expires; `nil` if it isn't confirmed.
+    func learned(_ value: Value) -> Learned?
+}
+
+extension LearnedKey {
+    static var limits: LearnedLimits { (StateLimits.learnedEntries, StateLimits.learnedPerPort) }
+    static var decidesFlows: Bool { true }
+    func learned(_ value: Value) -> Learned? { nil }
+    func secondaryKeys(_ value: Value) -> [UInt64] { [] }
+    var list: UInt64? { nil }
+    static func validity(_ value: Value) -> UInt64? { nil }
+}
+
+/// Numbers of entries in all and for one ``LearnedKey/port(_:)``, at most.
+typealias LearnedLimits = (total: Int, perPort: Int)
+
+/// Limits of entries in all and per port, so that one port can't fill the table. Stations and neighbors share one instance.
+final class LearnedBounds: Sendable {
+    private let limits: LearnedLimits
+
+    init(_ limits: LearnedLimits) { self.limits = limits }
+
+    private struct Counts {
+        var total = 0
+        var ofPort: [Tag: Int] = [:]
+        var refused: UInt64 = 0
+    }
+    private let counts = Mutex(Counts())
+
+    func take(_ port: Tag) -> Bool {
+        counts.withLock { counts in
+            guard counts.total < limits.total, counts.ofPort[port, default: 0] < limits.perPort else {
+                counts.refused &+= 1
+                return false
+            }
+            counts.total += 1
+            counts.ofPort[port, default: 0] += 1
+            return true
+        }
+    }
+
+    func give(back port: Tag) {
+        counts.withLock { counts in
+            counts.total -= 1
+            counts.ofPort.countDown(port)
+        }
+    }
+
+    func refuse() { counts.withLock { $0.refused &+= 1 } }
+    var refused: UInt64 { counts.withLock { $0.refused } }
+}

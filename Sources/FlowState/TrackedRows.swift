@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+import FlowTables
+import Wire
+
+/// The beginning of a connection's row. Hosts also request connections by it.
+struct ConnectionKey {
+    var tuple: ConnectionTuple
+    var zone: Tag
+
+    func write(_ kind: RowKind, into out: inout ByteWriter) {
+        out.number(RowForm.head(kind, tuple.family))
+        out.number(tuple.ipProtocol)
+        out.number(zone.bits)
+        out.sides(tuple)
+    }
+}
+
+extension ConnectionKey {
+    init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
+        let ipProtocol: UInt8 = try reader.number()
+        zone = try reader.tag()
+        tuple = try reader.sides(RowForm.family(form), ipProtocol)
+    }
+}
+
+/// A connection as another host or the journal reports it.
+struct ConnectionRow {
+    var key: ConnectionKey
+    /// Tuple of answers. Only rows of translations carry it.
+    var reply: ConnectionTuple
+    var stamp: RowStamp
+    var milestones: UInt8
+    /// Time since its last packet, nanoseconds.
+    var age: UInt64
+}
+
+/// A table whose rows are tracked connections, translated or not.
+protocol TrackedRows: RowTable {
+    associatedtype Record: ConnectionRecord
+    static var kind: RowKind { get }
+    /// Calls `body` while the table is locked.
+    func withRecords<Result: Sendable>(_ body: @Sendable (inout ConnectionRecords<Record>) -> Result) -> Result
+    /// The connection that a packet with this key belongs to.
+    func match(_ key: ConnectionKey, now: UInt64) -> Record?
+    /// The current version of the row with this key, even if it has expired.
+    func record(_ key: ConnectionKey) -> Record?
+    /// The tuple of answers, if rows carry it.
+    func reply(of record: Record) -> ConnectionTuple?
+    /// Returns the tags of flows to decide again.
+    func merge(_ row: ConnectionRow, now: UInt64) -> [Tag]
+}
+
+extension TrackedRows {
+    var digest: TableDigest { withRecords { $0.digest } }
+    func set(_ stamps: RowStamps) { withRecords { $0.stamps = stamps } }
+
+    /// Sets the limits of tenants, and the lifetimes of connections by zone.
+    func set(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds], _ lifetimes: [Tag: ConnectionLifetimes]) {
+        withRecords { records in
+            records.setBounds(standard, byTenant: byTenant)
+            records.lifetimesByZone = lifetimes
+        }
+    }
+
+    func list(limit: Int, where isMeant: @Sendable (Record) -> Bool) -> [Record] {
+        withRecords { records in
+            var list: [Record] = []
+            records.visit { if list.count < limit, isMeant($0) { list.append($0) } }
+            return list
+        }
+    }
+
+    /// Appends a connection's row, if there is one.
+    func write(_ record: Record?, _ now: UInt64, into out: inout ByteWriter) {
+        guard let record else { return }
+        ConnectionKey(tuple: record.original, zone: record.zone).write(Self.kind, into: &out)
+        if let reply = reply(of: record) { out.sides(reply) }
+        out.number(record.stamp.bits)
+        out.number(record.life.milestones)
+        out.age(now, record.life.used)
+    }
+
+    private func read(_ reader: inout ByteReader, _ form: UInt8, older: UInt64 = 0) throws(MalformedBytes) -> ConnectionRow {
+        let key = try ConnectionKey(reading: &reader, form)
+        let tuple = key.tuple
+        return try ConnectionRow(
+            key: key, reply: Self.kind == .translation ? reader.sides(tuple.family, tuple.ipProtocol) : tuple.reversed,
+            stamp: RowStamp(bits: reader.number()), milestones: reader.number(UInt8.self) & 0x7f,
+            age: reader.age(plus: older))
+    }
+
+    func skip(_ reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) { _ = try read(&reader, form) }
+
+    func merge(
+        _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
+    ) throws(MalformedBytes) {
+        news.formUnion(merge(try read(&reader, form, older: older), now: now))
+    }
+
+    func renew(
+        _ reader: inout ByteReader, _ form: UInt8, before: UInt64, now: UInt64, into out: inout ByteWriter
+    ) throws(MalformedBytes) {
+        guard let record = record(try read(&reader, form).key), record.life.lastNotified <= before else { return }
+        if withRecords({ $0.expiry(record) }) > now { write(record, now, into: &out) }
+    }
+
+    func find(
+        _ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter
+    ) throws(MalformedBytes) {
+        write(match(try ConnectionKey(reading: &reader, form), now: now), now, into: &out)
+    }
+
+    func encode(_ place: Int32, entry: UInt64, now: UInt64, into out: inout ByteWriter) {
+        write(withRecords { $0.record(at: place, entry: entry) }, now, into: &out)
+    }
+
+    func encode(
+        buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64, into out: inout ByteWriter
+    ) -> Int32? {
+        var place = place
+        while true {
+            // Release the lock after each step, because packets wait for it.
+            let (found, next) = withRecords { [place] records in
+                var found: [Record] = []
+                let next = records.visit(from: place, looking: 8192) { record in
+                    guard all || record.life.isShared, buckets[TableDigest.bucket(record.digestKey)],
+                        all ? records.expiry(record) > now : records.end(record) > now &+ StateLimits.comparedNanoseconds
+                    else { return }
+                    found.append(record)
+                }
+                return (found, next)
+            }
+            for record in found { write(record, now, into: &out) }
+            guard let next, out.bytes.count < limit else { return next }
+            place = next
+        }
+    }
+}
+
+extension ConnectionRecords {
+    /// Appends the connection that was noted last to the replication log, if other hosts should be notified.
+    @inline(__always)
+    mutating func replicate(
+        _ noted: NoteOutcome, as kind: RowKind, _ log: ReplicationLog, _ newEntries: inout NewLogEntries
+    ) -> LearnOutcome {
+        switch noted {
+        case .conflict: return .conflict
+        case .refused: return .refused
+        case .known(isDue: false): return .known
+        case .new, .known(isDue: true):
+            announceLast { place, isShared in log.append(RowHandle(kind, place), isShared, &newEntries) }
+            return noted == .new ? .news : .known
+        }
+    }
+}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// A connection as a table stores it, translated or not.
+package protocol ConnectionRecord: Sendable {
+    /// The device that tracks the connection.
+    var zone: Tag { get }
+    /// Tuple of the first packet.
+    var original: ConnectionTuple { get }
+    var life: ConnectionLife { get set }
+    /// Time and host of its beginning.
+    var stamp: RowStamp { get set }
+    /// Entry of the replication log that last announced it; 0: none.
+    var entry: UInt64 { get set }
+    /// Whether its place is in use.
+    var isTaken: Bool { get }
+    /// Whether it has expired here, and only keeps its port from other connections.
+    var isReserved: Bool { get }
+    /// Hash of its tuples, the same on all hosts.
+    var tuplesHash: UInt64 { get }
+}
+
+/// Result of noting a packet in a table of connections.
+package enum NoteOutcome: Sendable, Equatable {
+    case new
+    /// The connection goes on. `isDue`: other hosts should be notified.
+    case known(isDue: Bool)
+    /// Another translated connection has one of the tuples.
+    case conflict
+    /// There is no room for the connection.
+    case refused
+}
+
+/// The records of a ``ConnectionTable`` or a ``TranslationTable``, with their lifetimes, limits and checksums. A record keeps its
+/// place for life. The tables add how records are found, and which of two contradicting ones stands.
+package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
+    typealias Slot = UnsafeMutablePointer<Record>
+
+    var slab = Slab<Record>()
+    var quota = ConnectionQuota(ConnectionBounds(perPort: .max, perTenant: .max))
+    private let limit: Int
+    /// Place where the last round of expiry ended.
+    private var cursor: Int32 = 0
+    /// Place of the connection that was noted or merged last.
+    var last: Int32 = -1
+    /// Lifetimes in zones with settings of their own.
+    package var lifetimesByZone: [Tag: ConnectionLifetimes] = [:]
+    /// Number of connections refused because a limit was reached.
+    package private(set) var refused: UInt64 = 0
+    /// Makes stamps for connections that begin here.
+    package var stamps = RowStamps()
+    /// Sums of the connections that all hosts share.
+    package internal(set) var digest = TableDigest()
+
+    init(limit: Int) { self.limit = limit }
+
+    @inline(__always)
+    subscript(_ place: Int32) -> Slot { slab[place] }
+
+    // MARK: - Limits
+
+    /// Counts a new connection beside `total` others. Returns its place in ``quota``; `nil` if a limit is reached.
+    @inline(__always)
+    mutating func admit(_ owner: ConnectionOwner?, total: Int) -> UInt32? {
+        quota.take(owner, total: total, limit: limit) ?? refuse()
+    }
+
+    /// Counts a connection that can't be stored. Returns `nil`, as ``admit(_:total:)`` does for it.
+    mutating func refuse() -> UInt32? {
+        refused &+= 1
+        return nil
+    }
+
+    /// Sets the limits for ports and tenants. Existing connections stay.
+    package mutating func setBounds(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds]) {
+        quota.standard = standard
+        quota.bounds = byTenant
+    }
+
+    /// Number of connections, and of refused ones, by tenant.
+    package var countsByTenant: (counts: [Tag: Int], refused: [Tag: UInt64]) { (quota.counts, quota.refused) }
+
+    // MARK: - Lives
+
+    /// Stores a connection that was admitted. Its place is ``last``.
+    @inline(__always)
+    mutating func insert(_ record: Record, now: UInt64) -> Slot {
+        last = slab.take()
+        let slot = slab[last]
+        slot.initialize(to: record)
+        if record.life.isShared { digest.add(record, now) }
+        return slot
+    }
+
+    /// Notes a packet of a known connection. Returns whether other hosts should be notified.
+    mutating func keepAlive(_ slot: Slot, _ flags: UInt8, isReturn: Bool, now: UInt64) -> Bool {
+        var life = slot.pointee.life
+        if life.isRevived(by: flags, isReturn: isReturn, now: now) {
+            digest.remove(slot.pointee, now)
+            slot.pointee.life = life.revived(now: now)
+            slot.pointee.stamp = stamps.next(after: slot.pointee.stamp, isBeginning: false, now: now)
+            digest.add(slot.pointee, now)
+            return true
+        }
+        life.note(flags, isReturn: isReturn, now: now)
+        let isTurn = life.milestones != slot.pointee.life.milestones
+        let interval = lifetimes(in: slot.pointee.zone).notificationInterval(of: life)
+        let isDue = isTurn || life.lastNotified == 0 || now >= life.lastNotified &+ interval
+        if isDue { life.lastNotified = now }
+        if isTurn { digest.remove(slot.pointee, now) }
+        slot.pointee.life = life
+        if isTurn { digest.add(slot.pointee, now) }
+        return isDue
+    }
+
+    @inline(__always)
+    package func lifetimes(in zone: Tag) -> ConnectionLifetimes {
+        (lifetimesByZone.isEmpty ? nil : lifetimesByZone[zone]) ?? ConnectionLifetimes()
+    }
+
+    /// Expiry time on this host.
+    @inline(__always)
+    package func expiry(_ record: Record) -> UInt64 { lifetimes(in: record.zone).expiry(of: record.life) }
+
+    /// Expiry time on the host that keeps the connection alive. Other hosts hold it a quarter longer.
+    package func end(_ record: Record) -> UInt64 { lifetimes(in: record.zone).end(of: record.life) }
+
+    /// Places of the expired connections among the next `count`. Each call continues where the last one ended.
+    mutating func expired(now: UInt64, looking count: Int) -> [Int32] {
+        var places: [Int32] = []
+        for _ in 0..<min(count, Int(slab.end)) {
+            if cursor >= slab.end { cursor = 0 }
+            if slab[cursor].pointee.isTaken, now >= expiry(slab[cursor].pointee) { places.append(cursor) }
+            cursor += 1
+        }
+        return places
+    }
+
+    // MARK: - Replication
+
+    /// Announces the connection that was noted last. `append` adds it to the replication log, and returns the entry.
+    @inline(__always)
+    package mutating func announceLast(_ append: (_ place: Int32, _ isShared: Bool) -> UInt64) {
+        let slot = slab[last]
+        slot.pointee.entry = append(last, slot.pointee.life.isShared)
+    }
+
+    /// The connection at a place, if `entry` is still the one that last announced it.
+    package func record(at place: Int32, entry: UInt64) -> Record? {
+        guard place >= 0, place < slab.end else { return nil }
+        let record = slab[place].pointee
+        return record.isTaken && record.entry == entry ? record : nil
+    }
+
+    /// Visits the connections in `count` places. Returns the place to continue at; `nil` at the end.
+    @discardableResult
+    package func visit(from place: Int32 = 0, looking count: Int32 = .max, _ body: (Record) -> Void) -> Int32? {
+        let start = max(0, min(place, slab.end))
+        let end = start + min(count, slab.end - start)
+        for place in start..<end where slab[place].pointee.isTaken && !slab[place].pointee.isReserved {
+            body(slab[place].pointee)
+        }
+        return end < slab.end ? end : nil
+    }
+}
