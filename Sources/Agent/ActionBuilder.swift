@@ -6,6 +6,22 @@ import Simulation
 import Topology
 import Wire
 
+/// A verdict in terms of the datapath: what to do with a packet, and with all that agree with it under a mask.
+struct Decision {
+    /// Key of the packet that was simulated.
+    let sample: FlowKey
+    let mask: FlowMask
+    let actions: [Action]
+
+    var flow: Flow { Flow(key: sample, mask: mask, actions: actions) }
+
+    /// Actions for the packet itself. They lack the flow's length check: the simulator has already answered a packet that is too
+    /// long and can't be fragmented.
+    var packetActions: [Action] {
+        if case .checkLength(_, _, let fits)? = actions.first { fits } else { actions }
+    }
+}
+
 /// Turns a verdict's outputs into datapath actions: the shortest steps from one output's header to the next one's.
 struct ActionBuilder {
     private var actions: [Action] = []

@@ -116,16 +116,12 @@ struct FlowIndex: ~Copyable {
         )
     }
 
-    func setMatchedRules(_ matchedRules: Int32, of id: FlowID) {
-        if let slot = find(id) { records[slot].pointee.matchedRules = matchedRules }
-    }
-
-    func setDrop(_ drop: DropReason?, of id: FlowID) { if let slot = find(id) { records[slot].pointee.drop = drop } }
-
     /// Adds a flow, or updates the actions and tags of the flow with that id. Equal lists of actions are shared: `flow.actions` becomes the
     /// common instance.
-    mutating func put(_ flow: inout Flow, sample: FlowKey, now: UInt64, isStanding: Bool, tags: [Tag], own: [Tag] = [])
-    {
+    mutating func put(
+        _ flow: inout Flow, sample: FlowKey, now: UInt64, isStanding: Bool, tags: [Tag], own: [Tag] = [],
+        drop: DropReason? = nil, matchedRules: Int32 = -1
+    ) {
         let set = self.set(of: tags)
         flow.actions = share(flow.actions, set)
         let slot: Int32
@@ -151,6 +147,7 @@ struct FlowIndex: ~Copyable {
             link(slot, set)
             countFlow(sample.inPort, 1)
         }
+        (records[slot].pointee.drop, records[slot].pointee.matchedRules) = (drop, matchedRules)
         linkOwn(slot, own)
     }
 

@@ -57,14 +57,6 @@ extension PacketThread {
         let taken = strays.take(now: now) { tag in
             epoch.fabric.port(tag).map { epoch.number(of: $0) != nil } ?? true
         }
-        for packet in taken {
-            packet.bytes.withUnsafeBytes { bytes in
-                var layout = PacketLayout()
-                let key = packet.parsed(bytes, &layout)
-                let actions = decideArrival(
-                    SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: 0), thread)
-                thread.execute(actions, on: packet)
-            }
-        }
+        for packet in taken { thread.execute(packet.parsed { decideArrival($0, thread) }, on: packet) }
     }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import FlowTables
+import Simulation
 import Wire
 
 /// Neighbors that are being queried, and the packets that wait for them. If a neighbor doesn't answer, its packets are simulated again,
@@ -118,10 +119,15 @@ struct NeighborQueue {
 
 extension OwnedPacket {
     /// Parses the frame again. Ingress port and tunnel aren't in the frame, so they are kept.
-    func parsed(_ bytes: UnsafeRawBufferPointer, _ layout: inout PacketLayout) -> FlowKey {
-        var parsed = FlowKey(parsing: bytes.bytes, layout: &layout)
-        // The first seven words hold tunnel and port, see ``FlowKey``.
-        for word in 0..<7 { parsed.words[word] = key.words[word] }
-        return parsed
+    func parsed<Result>(_ body: (borrowing UpcallPacket) -> Result) -> Result {
+        var frame = bytes
+        return frame.withUnsafeMutableBytes { bytes in
+            var layout = PacketLayout()
+            var parsed = FlowKey(parsing: UnsafeRawBufferPointer(bytes).bytes, layout: &layout)
+            // The first seven words hold tunnel and port, see ``FlowKey``.
+            for word in 0..<7 { parsed.words[word] = key.words[word] }
+            let length = layer3Length(layout, frameLength: bytes.count, offload: offload)
+            return body(UpcallPacket(cookie: 0, key: parsed, layout: layout, bytes: bytes, offload: offload, length: length))
+        }
     }
 }

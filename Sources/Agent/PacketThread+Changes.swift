@@ -2,6 +2,7 @@
 import Datapath
 import Fabric
 import FlowState
+import FlowTables
 import Linux
 import Simulation
 import Synchronization
@@ -116,19 +117,16 @@ extension PacketThread {
                 }
                 if epoch.absentPort(of: key) != nil { continue }
                 if let id = gone.removeValue(forKey: Arrival(key)), flows.find(id) != nil { continue }
-                let flow = standingFlow(key)
-                standing[Arrival(key)] = flow.id
-                install(flow, sample: key, thread, isStanding: true)
+                let decision = standingDecision(key)
+                standing[Arrival(key)] = decision.flow.id
+                install(decision, thread, isStanding: true)
             }
         }
         if gone.isEmpty { return }
         for arrival in gone.keys { standing[arrival] = nil }
         // One flow may serve several kinds of arrivals.
         let wanted = Set(standing.values)
-        for id in Set(gone.values) where !wanted.contains(id) {
-            thread.remove(id)
-            flows.remove(id)
-        }
+        for id in Set(gone.values) where !wanted.contains(id) { remove(id, thread) }
     }
 
     /// Installs the flow for a packet that arrived by tunnel on another thread, unless the flow exists already.
@@ -136,23 +134,21 @@ extension PacketThread {
         guard case .tunnel? = epoch.ingress(key.inPort) else { return }
         resimulate(key)
         guard simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable else { return }
-        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        let flow = Flow(key: key, mask: mask, actions: actions)
-        if flows.find(flow.id) == nil { install(flow, sample: key, thread) }
+        let decision = decision(for: key)
+        if flows.find(decision.flow.id) == nil { install(decision, thread) }
     }
 
-    func standingFlow(_ key: FlowKey) -> Flow {
+    private func standingDecision(_ key: FlowKey) -> Decision {
         // A flow passes up the BFD packets of other hosts, so that the datapath counts no misses for them.
         if key.tunnelID == UInt64(TunnelKeys.probe) {
             simulator.simulateNothing()
             var mask = FlowMask()
             mask.include(.inPort)
             mask.include(.tunnelID)
-            return Flow(key: key, mask: mask, actions: [.userspace(cookie: ActionCookies.probe)])
+            return Decision(sample: key, mask: mask, actions: [.userspace(cookie: ActionCookies.probe)])
         }
         resimulate(key)
-        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        return Flow(key: key, mask: mask, actions: actions)
+        return decision(for: key)
     }
 
     /// Simulates from a key alone, without a packet. Used to re-evaluate flows.
@@ -174,8 +170,7 @@ extension PacketThread {
             let record = flows[slot]
             // Packets for a port that isn't here are held for a while. That needs an upcall, so there must be no flow.
             guard epoch.ingress(record.sample.inPort) != nil, epoch.absentPort(of: record.sample) == nil else {
-                thread.remove(id)
-                flows.remove(id)
+                remove(id, thread)
                 continue
             }
             counters.simulated &+= 1
@@ -193,38 +188,28 @@ extension PacketThread {
             // next packet decides.
             let isForgotten = stateful[id]?.translations.isEmpty == false && lacksState
             if simulator.verdict.beginsConnection || teachesStation || missesState || isForgotten {
-                thread.remove(id)
-                flows.remove(id)
+                remove(id, thread)
                 continue
             }
             guard simulator.verdict.isCacheable || record.isStanding else {
-                thread.remove(id)
-                flows.remove(id)
+                remove(id, thread)
                 // Send the reset after removing the flow, because the client's reply has to cause an upcall.
                 if simulator.verdict.drop == .serverRemoved { sendGenerated(thread, generation: 0) }
                 continue
             }
-            let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-            var flow = Flow(key: record.sample, mask: mask, actions: actions)
+            let decision = decision(for: record.sample)
+            var flow = decision.flow
             if flow.id != id {
-                thread.remove(id)
-                flows.remove(id)
+                remove(id, thread)
                 counters.replaced &+= 1
                 if record.isStanding { standing[Arrival(record.sample)] = flow.id }
-                install(flow, sample: record.sample, thread, isStanding: record.isStanding)
+                install(decision, thread, isStanding: record.isStanding)
             } else {
                 if flow.actions != record.actions {
                     counters.replaced &+= 1
                     thread.install(flow)
                 }
-                let matchedRules = ruleCounts.place(of: simulator.verdict.rules, epoch.fabric)
-                flows.put(
-                    &flow, sample: record.sample, now: now, isStanding: record.isStanding, tags: simulator.verdict.tags,
-                    own: simulator.verdict.connectionTags)
-                flows.setMatchedRules(matchedRules, of: id)
-                flows.setDrop(flow.actions.isEmpty ? simulator.verdict.drop : nil, of: id)
-                noteConnections(of: id)
-                noteMissed(of: id)
+                track(&flow, sample: record.sample, isStanding: record.isStanding)
             }
         }
     }
@@ -250,10 +235,9 @@ extension PacketThread {
                     resimulate(old.key)
                 }
                 if simulator.verdict.isCacheable, simulator.verdict.wait == nil {
-                    let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-                    let flow = Flow(key: old.key, mask: mask, actions: actions)
-                    if flow.id == id {
-                        install(flow, sample: old.key, thread)
+                    let decision = decision(for: old.key)
+                    if decision.flow.id == id {
+                        install(decision, thread)
                         flows.setStatistics(old.statistics, of: id)
                         continue
                     }
@@ -266,83 +250,6 @@ extension PacketThread {
             }
             thread.remove(id)
         }
-    }
-
-    func resume(_ packets: [NeighborQueue.Parked], _ thread: any DatapathThread) {
-        for parked in packets {
-            switch parked.origin {
-            case .leaving(let tag, let isRouted, let answers):
-                guard let port = epoch.fabric.port(tag) else { continue }
-                send(
-                    parked.packet.bytes, leaving: port, isRouted: isRouted, answers: answers, thread, generation: 1)
-            case .ingress(let tag):
-                guard let port = epoch.fabric.port(tag) else { continue }
-                resume(parked.packet, at: port, tag, thread)
-            }
-        }
-    }
-
-    /// Decides a packet that was parked or held.
-    ///
-    /// - Parameter waited: the deadline up to which it may wait for other hosts' state, and how often it did. `nil`: it may not wait again.
-    /// - Returns: whether the packet waits again.
-    @discardableResult
-    func resume(
-        _ packet: OwnedPacket, at port: PortIndex, _ tag: Tag, _ thread: any DatapathThread,
-        waited: (until: UInt64, times: Int)? = nil
-    ) -> Bool {
-        counters.simulated &+= 1
-        var waits = false
-        var key = packet.key
-        packet.bytes.withUnsafeBytes { bytes in
-            var layout = PacketLayout()
-            key = packet.parsed(bytes, &layout)
-            var attempts = 0
-            repeat {
-                simulator.simulate(
-                    SimulatedPacket(
-                        key: key, layout: layout, bytes: bytes.bytes,
-                        length: layer3Length(layout, frameLength: bytes.count, offload: packet.offload)),
-                    at: port)
-                attempts += 1
-                if attempts == 1, waited != nil, picksUp(key) || lacksState, mayWaitForState(tag) {
-                    waits = true
-                    return
-                }
-                if attempts == 1, picksUp(key), !mayPickUp { simulator.refuse(.notCaughtUp) }
-                if givesAddress, !mayPickUp { simulator.refuse(.notCaughtUp) }
-            } while !learnFromVerdict(thread, at: port) && attempts < AgentLimits.translationAttempts
-        }
-        if waits {
-            waitForState(packet, tag, after: waited)
-            return true
-        }
-        if simulator.verdict.wait != nil {
-            park(packet, .ingress(tag))
-        } else {
-            let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-            let begins = simulator.verdict.beginsConnection
-            if simulator.verdict.isCacheable, !begins, !isOpening(key) {
-                install(Flow(key: key, mask: mask, actions: actions), sample: key, thread)
-            }
-            count(simulator.verdict, key, packet.bytes.count, at: port)
-            if simulator.verdict.fragmentSize > 0 {
-                sendFragments(of: packet, actions, thread)
-                sendGenerated(thread, generation: 0)
-                return false
-            }
-            var packet = packet
-            simulator.verdict.edit?.apply(to: &packet.bytes)
-            thread.execute(withoutCheck(actions), on: packet)
-            sendGenerated(thread, generation: 0)
-            guard begins else { return false }
-            if key.ipProtocol == IPProtocol.tcp { key.tcpFlags |= TCPFlags.ack }
-            resimulate(key)
-            installKnown(key, thread)
-            return false
-        }
-        sendGenerated(thread, generation: 0)
-        return false
     }
 
     func ask(_ query: NeighborQueue.Query, _ thread: any DatapathThread) {
@@ -369,8 +276,7 @@ extension PacketThread {
     func removeIdle(_ thread: any DatapathThread) {
         for id in idle.suffix(AgentLimits.removedAtOnce) {
             guard let slot = flows.find(id), isIdle(flows[slot]) else { continue }
-            thread.remove(id)
-            flows.remove(id)
+            remove(id, thread)
             counters.expired &+= 1
         }
         idle.removeLast(min(idle.count, AgentLimits.removedAtOnce))
@@ -409,9 +315,8 @@ extension PacketThread {
     private func isStale(_ record: FlowRecord) -> Bool {
         resimulate(record.sample)
         if waitedFor != nil { return false }
-        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        return simulator.verdict.beginsConnection || actions != record.actions
-            || Flow(key: record.sample, mask: mask, actions: actions).id != record.id
+        let flow = decision(for: record.sample).flow
+        return simulator.verdict.beginsConnection || flow.actions != record.actions || flow.id != record.id
     }
 
     func report(_ thread: any DatapathThread) -> [FlowReport] {

@@ -80,8 +80,7 @@ extension PacketThread {
             if flow.isOutdated(state) {
                 // The next packet shows the state of the connection.
                 stateful[id] = nil
-                thread.remove(id)
-                flows.remove(id)
+                remove(id, thread)
                 continue
             }
             stateful[id]?.reportedUse = statistics.usedNanoseconds

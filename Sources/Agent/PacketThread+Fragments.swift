@@ -13,7 +13,7 @@ extension PacketThread {
         // Rewrite the headers of the whole packet first: later fragments have no ports.
         packet.completeChecksum()
         let whole = simulator.verdict.frame(packet.bytes, leavingAs: output.header)
-        let steps = withoutRewrites(withoutCheck(actions))
+        let steps = withoutRewrites(actions)
         for piece in Frame.fragments(whole, size: Int(simulator.verdict.fragmentSize)) {
             thread.execute(steps, on: OwnedPacket(bytes: piece))
         }

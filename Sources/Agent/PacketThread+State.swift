@@ -85,8 +85,7 @@ extension PacketThread {
             guard flowsMissingState[id] == decided else { continue }
             flowsMissingState[id] = nil
             guard flows.find(id) != nil else { continue }
-            thread.remove(id)
-            flows.remove(id)
+            remove(id, thread)
             left -= 1
         }
     }

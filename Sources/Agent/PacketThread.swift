@@ -145,100 +145,59 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         }
         now = clock()
         switch epoch.ingress(packet.key.inPort) {
-        case .exterior(let port): decide(packet, at: port, thread)
+        case .exterior(let port):
+            if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
+                epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
+            }
+            decide(packet, at: port, .first, thread)
         case .tunnel(let encapsulation):
             if packet.key.tunnelID == UInt64(TunnelKeys.probe) {
                 prober?.receive(packet, by: encapsulation)
-            } else {
-                arrive(packet, thread)
+            } else if !holdsStray(packet) {
+                thread.execute(decideArrival(packet, thread), on: packet)
             }
         case nil: counters.unbound &+= 1
         }
     }
 
-    private func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex) {
+    /// Decides a packet that arrived by tunnel, and installs the flow. The underlay is trusted: a forged tunnel source can reach
+    /// every virtual network.
+    func decideArrival(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> [Action] {
         counters.simulated &+= 1
-        simulator.simulate(
+        simulator.simulateArrival(
             SimulatedPacket(
                 key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
-                length: packet.length),
-            at: port)
+                length: packet.length), key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
+        let decision = decision(for: packet.key)
+        // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
+        // idle.
+        if simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable {
+            if installsStanding { install(decision, thread) } else { broadcast(.arrival(packet.key)) }
+        }
+        if let reason = simulator.verdict.drop { counters.drops[reason, default: 0] &+= 1 }
+        return decision.actions
     }
 
-    func decide(_ packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
-        if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
-            epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
-        }
-        // Replicate state before the packet leaves: another host may get the answer, and has to know the connection by then.
-        var attempts = 0
-        repeat {
-            simulate(packet, at: port)
-            attempts += 1
-            if attempts == 1, picksUp(packet.key) {
-                let tag = epoch.fabric.tag(port)
-                if mayWaitForState(tag) { return waitForState(packet.owned(), tag) }
-                if !mayPickUp { simulator.refuse(.notCaughtUp) }
-            } else if attempts == 1, lacksState, !simulator.verdict.outputs.isEmpty {
-                // Learn nothing from this packet yet: it may be an answer that has to be translated.
-                let tag = epoch.fabric.tag(port)
-                if mayWaitForState(tag) { return waitForState(packet.owned(), tag) }
-            }
-            if givesAddress, !mayPickUp { simulator.refuse(.notCaughtUp) }
-        } while !learnFromVerdict(thread, at: port) && attempts < AgentLimits.translationAttempts
-        if simulator.verdict.wait != nil {
-            park(packet.owned(), .ingress(epoch.fabric.tag(port)))
-            sendGenerated(thread, generation: 0)
-            return
-        }
-        if lacksState, simulator.verdict.outputs.isEmpty {
-            let tag = epoch.fabric.tag(port)
-            if mayWaitForState(tag) { return waitForState(packet.owned(), tag) }
-        }
+    // MARK: - Flows
+
+    /// The verdict of the last simulation, which was that of `key`, in terms of the datapath.
+    func decision(for key: FlowKey) -> Decision {
         let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        let begins = simulator.verdict.beginsConnection
-        if simulator.verdict.isCacheable, !begins, !isOpening(packet.key) {
-            install(Flow(key: packet.key, mask: mask, actions: actions), sample: packet.key, thread)
-        }
-        count(simulator.verdict, packet.key, packet.bytes.count, at: port)
-        if simulator.verdict.fragmentSize > 0 {
-            sendFragments(of: packet.owned(), actions, thread)
-            return sendGenerated(thread, generation: 0)
-        }
-        // Send without the flow's length check: the simulator has already answered packets that are too long and can't be fragmented.
-        if let edit = simulator.verdict.edit {
-            // The datapath can't rewrite ICMP identifiers, nor the packet that an ICMP error quotes.
-            var edited = packet.owned()
-            edit.apply(to: &edited.bytes)
-            thread.execute(withoutCheck(actions), on: edited)
-            sendGenerated(thread, generation: 0)
-            return
-        }
-        let makesPackets = !simulator.verdict.packets.isEmpty
-        if !begins || makesPackets {
-            thread.execute(withoutCheck(actions), on: packet)
-            sendGenerated(thread, generation: 0)
-            if !begins { return }
-        }
-        // Decide the flow for the following packets separately, now that the connection exists. Install it before the first packet leaves:
-        // the answer may come at once.
-        var key = packet.key
-        if key.ipProtocol == IPProtocol.tcp, key.tcpFlags & TCPFlags.ack == 0 {
-            // Segments without ACK are always decided, so that reused ports begin a new connection. All later segments have ACK.
-            key.tcpFlags = TCPFlags.ack
-            counters.simulated &+= 1
-            resimulate(key)
-        } else {
-            simulate(packet, at: port)
-        }
-        installKnown(key, thread)
-        if sharesFlows { installReturn(thread) }
-        if !makesPackets { thread.execute(withoutCheck(actions), on: packet) }
+        return Decision(sample: key, mask: mask, actions: actions)
     }
 
-    /// Whether a packet opens or resets a tracked TCP connection. Such packets get no flow.
-    func isOpening(_ key: FlowKey) -> Bool {
-        key.ipProtocol == IPProtocol.tcp && key.tcpFlags & TCPFlags.ack == 0
-            && !(simulator.verdict.connections.isEmpty && simulator.verdict.translations.isEmpty)
+    /// Installs the flow of the last simulation, if there is room.
+    func install(_ decision: Decision, _ thread: any DatapathThread, isStanding: Bool = false) {
+        guard simulator.verdict.tags.count + simulator.verdict.connectionTags.count <= AgentLimits.tagsPerFlow,
+            flows.count < AgentLimits.flowsPerThread / 2 || isStanding || hasRoom(decision.sample.inPort)
+        else {
+            counters.tableFull &+= 1
+            return
+        }
+        var flow = decision.flow
+        track(&flow, sample: decision.sample, isStanding: isStanding)
+        thread.install(flow)
+        counters.installed &+= 1
     }
 
     /// Installs a flow for the last simulation, unless its connection doesn't exist yet.
@@ -246,64 +205,22 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         guard simulator.verdict.isCacheable, simulator.verdict.wait == nil, !simulator.verdict.beginsConnection else {
             return
         }
-        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        install(Flow(key: key, mask: mask, actions: actions), sample: key, thread)
+        install(decision(for: key), thread)
     }
 
-    /// Forwards a packet that arrived by tunnel. The underlay is trusted: a forged tunnel source can reach every virtual network.
-    func arrive(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) {
-        if holdsStray(packet) { return }
-        let actions = decideArrival(
-            SimulatedPacket(
-                key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
-                length: packet.length), thread)
-        thread.execute(actions, on: packet)
-    }
-
-    /// Decides a packet that arrived by tunnel, and installs the flow.
-    func decideArrival(_ packet: borrowing SimulatedPacket, _ thread: any DatapathThread) -> [Action] {
-        counters.simulated &+= 1
-        simulator.simulateArrival(packet, key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
-        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
-        // idle.
-        if simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable {
-            if installsStanding {
-                install(Flow(key: packet.key, mask: mask, actions: actions), sample: packet.key, thread)
-            } else {
-                broadcast(.arrival(packet.key))
-            }
-        }
-        if let reason = simulator.verdict.drop { counters.drops[reason, default: 0] &+= 1 }
-        return actions
-    }
-
-    func withoutCheck(_ actions: [Action]) -> [Action] {
-        if case .checkLength(_, _, let fits)? = actions.first { return fits }
-        return actions
-    }
-
-    func install(
-        _ decided: Flow, sample: FlowKey, _ thread: any DatapathThread, isStanding: Bool = false
-    ) {
-        guard simulator.verdict.tags.count + simulator.verdict.connectionTags.count <= AgentLimits.tagsPerFlow,
-            flows.count < AgentLimits.flowsPerThread / 2 || isStanding || hasRoom(sample.inPort)
-        else {
-            counters.tableFull &+= 1
-            return
-        }
-        var flow = decided
+    /// Notes the flow of the last simulation, with all that it depends on.
+    func track(_ flow: inout Flow, sample: FlowKey, isStanding: Bool) {
         flows.put(
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
-            own: simulator.verdict.connectionTags)
-        thread.install(flow)
-        if flow.actions.isEmpty { flows.setDrop(simulator.verdict.drop, of: flow.id) }
-        if !simulator.verdict.rules.isEmpty {
-            flows.setMatchedRules(ruleCounts.place(of: simulator.verdict.rules, epoch.fabric), of: flow.id)
-        }
-        counters.installed &+= 1
+            own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
+            matchedRules: ruleCounts.place(of: simulator.verdict.rules, epoch.fabric))
         noteConnections(of: flow.id)
         noteMissed(of: flow.id)
+    }
+
+    func remove(_ id: FlowID, _ thread: any DatapathThread) {
+        thread.remove(id)
+        flows.remove(id)
     }
 
     /// Whether a port may have one more flow, now that half of the table is in use.
@@ -311,61 +228,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         flows.count < AgentLimits.flowsPerThread && flows.count(ofPort: port) < AgentLimits.flowsPerPort
     }
 
-    func count(_ verdict: borrowing Verdict, _ key: FlowKey, _ length: Int, at port: PortIndex) {
-        if !verdict.logs.isEmpty { log(verdict, key, at: port) }
-        if !verdict.rules.isEmpty {
-            ruleCounts.count(ruleCounts.place(of: verdict.rules, epoch.fabric), packets: 1, bytes: UInt64(length))
-        }
-        guard let reason = verdict.drop else { return }
-        counters.drops[reason, default: 0] &+= 1
-        if reason == .spoofedMAC || reason == .spoofedAddress {
-            epoch.machines?.refuse(
-                .init(mac: key.etherSource, fault: .init(reason, key), seen: now), at: epoch.fabric.path(port))
-        }
-    }
-
-    func park(_ packet: OwnedPacket, _ origin: NeighborQueue.Parked.Origin) {
-        guard let query = waitedFor else { return }
-        let isParked = neighborQueue.park(.init(packet: packet, origin: origin), for: query, now: now)
-        if isParked { counters.parked &+= 1 } else { counters.parkingFull &+= 1 }
-    }
-
-    /// The neighbor whose MAC the last simulation needs.
-    var waitedFor: NeighborQueue.Query? {
-        simulator.verdict.wait.map { .init(address: $0.address, port: epoch.fabric.tag($0.port)) }
-    }
-
-    /// Learns what the last simulation taught, and replicates it to other hosts.
-    ///
-    /// - Parameters:
-    ///   - isPacket: whether a packet was simulated. Otherwise it was a flow of an earlier run, from which only connections are learned.
-    ///   - port: the ingress port.
-    /// - Returns: whether the verdict stands. It doesn't if another packet took the proposed translation port meanwhile: simulate again.
-    @discardableResult
-    func learnFromVerdict(_ thread: any DatapathThread, isPacket: Bool = true, at port: PortIndex? = nil) -> Bool {
-        if simulator.verdict.learned.isEmpty { return true }
-        var news: Set<Tag> = []
-        var stands = true
-        var newEntries = NewLogEntries()
-        // Count connections to the port of the sender, even if the packet comes back from a service.
-        let owner = port.map { epoch.fabric.owner(of: simulator.ingress ?? $0) }
-        for learned in simulator.verdict.learned {
-            if !isPacket, !learned.isOfConnection { continue }
-            switch state.learn(learned, owner: owner, now: now, newEntries: &newEntries) {
-            case .news: news.formUnion(learned.tags)
-            case .known: break
-            case .conflict: stands = false
-            case .refused:
-                // Drop the packet. Without its connection the answers would be dropped. An unrecorded lease could be given out twice.
-                if learned.isOfConnection { simulator.refuse() }
-                if case .lease = learned { simulator.refuse() }
-            }
-        }
-        replicate(newEntries, news: news)
-        if !news.isEmpty { announce(news) }
-        if !stands { simulator.refuse() }
-        return stands
-    }
+    // MARK: - Packets of devices
 
     /// Sends the packets that the last simulation generated.
     func sendGenerated(_ thread: any DatapathThread, generation: Int) {
@@ -416,10 +279,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         if simulator.verdict.wait != nil {
             park(OwnedPacket(bytes: frame), .leaving(epoch.fabric.tag(port), isRouted: isRouted, answers: answers))
         } else {
-            let (actions, _) = ActionBuilder.actions(of: simulator.verdict, epoch)
             var frame = frame
             simulator.verdict.edit?.apply(to: &frame)
-            thread.execute(withoutCheck(actions), on: OwnedPacket(bytes: frame))
+            thread.execute(decision(for: FlowKey()).packetActions, on: OwnedPacket(bytes: frame))
         }
         sendGenerated(thread, generation: generation)
     }

@@ -45,9 +45,16 @@ struct StateQueryQueue {
         due = min(due, packet.until)
     }
 
-    private mutating func leave(_ packet: HeldPacket) {
-        ofPort.countDown(packet.port)
-        for missed in packet.missed { ofTag.countDown(missed.tag) }
+    private mutating func remove(where isTaken: (HeldPacket) -> Bool) -> [HeldPacket] {
+        let taken = held.filter(isTaken)
+        if taken.isEmpty { return [] }
+        held.removeAll(where: isTaken)
+        for packet in taken {
+            ofPort.countDown(packet.port)
+            for missed in packet.missed { ofTag.countDown(missed.tag) }
+        }
+        due = held.map(\.until).min() ?? .max
+        return taken
     }
 
     /// Whether other packets wait for the same state already, so that the hosts have been queried.
@@ -56,13 +63,7 @@ struct StateQueryQueue {
     /// Takes out the packets that wait for any of these tags.
     mutating func take(_ tags: Set<Tag>) -> [HeldPacket] {
         if !unknown.isEmpty { for tag in tags { unknown[tag] = nil } }
-        if held.isEmpty { return [] }
-        let taken = held.filter { packet in packet.missed.contains { tags.contains($0.tag) } }
-        if taken.isEmpty { return [] }
-        held.removeAll { packet in packet.missed.contains { tags.contains($0.tag) } }
-        for packet in taken { leave(packet) }
-        due = held.map(\.until).min() ?? .max
-        return taken
+        return remove { packet in packet.missed.contains { tags.contains($0.tag) } }
     }
 
     /// Takes out the packets that have waited long enough: no host knows their state, or none has answered.
@@ -76,15 +77,9 @@ struct StateQueryQueue {
     }
 
     private mutating func takeUnknown(_ now: UInt64, _ isTaken: (HeldPacket) -> Bool) -> [HeldPacket] {
-        let taken = held.filter(isTaken)
-        if taken.isEmpty { return [] }
-        held.removeAll(where: isTaken)
-        if unknown.count > AgentLimits.unknownStates { unknown.removeAll() }
-        for packet in taken {
-            leave(packet)
-            for missed in packet.missed { unknown[missed.tag] = now &+ AgentLimits.unknownStateNanoseconds }
-        }
-        due = held.map(\.until).min() ?? .max
+        let taken = remove(where: isTaken)
+        if !taken.isEmpty, unknown.count > AgentLimits.unknownStates { unknown.removeAll() }
+        for missed in taken.flatMap(\.missed) { unknown[missed.tag] = now &+ AgentLimits.unknownStateNanoseconds }
         return taken
     }
 }
@@ -118,7 +113,7 @@ extension PacketThread {
     var mayPickUp: Bool { epoch.replication?.isCaughtUp ?? true }
 
     /// Whether the last simulated packet may wait for another host's state of its connection.
-    func mayWaitForState(_ port: Tag) -> Bool {
+    private func mayWaitForState(_ port: Tag) -> Bool {
         // Read single fields: a copy of the verdict would copy all its lists.
         let isFragment = simulator.verdict.missed.contains { if case .fragment = $0 { true } else { false } }
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
@@ -127,10 +122,10 @@ extension PacketThread {
         return stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now) && wantBudget.take(now: now)
     }
 
-    /// Holds a packet, and queries the other hosts for the state that it lacks.
-    ///
-    /// - Parameter before: the deadline and number of its earlier waits. Waiting again doesn't extend the deadline.
-    func waitForState(_ packet: OwnedPacket, _ port: Tag, after before: (until: UInt64, times: Int)? = nil) {
+    /// Holds a packet, and queries the other hosts for the state that it lacks. Returns false if it may not wait.
+    func holdsForState(_ packet: borrowing UpcallPacket, at index: PortIndex, _ attempt: Attempt) -> Bool {
+        let port = epoch.fabric.tag(index)
+        guard attempt != .last, mayWaitForState(port) else { return false }
         let missed = simulator.verdict.missed
         let isAsked = stateQueryQueue.isAsked(missed)
         var keys: [UInt8] = []
@@ -141,14 +136,15 @@ extension PacketThread {
             case .fragment: break
             }
         }
-        stateQueryQueue.hold(
-            .init(
-                packet: packet, port: port, missed: missed,
-                until: before?.until ?? now &+ AgentLimits.heldNanoseconds, times: (before?.times ?? 0) + 1))
-        if before == nil { counters.held &+= 1 }
+        var held = StateQueryQueue.HeldPacket(
+            packet: packet.owned(), port: port, missed: missed, until: now &+ AgentLimits.heldNanoseconds)
+        if case .again(let until, let times) = attempt { (held.until, held.times) = (until, times + 1) }
+        if attempt == .first { counters.held &+= 1 }
+        stateQueryQueue.hold(held)
         if !isAsked, !keys.isEmpty {
             epoch.replication?.want(keys, Set(missed.map(\.tag)), from: epoch.allPeers, now: now)
         }
+        return true
     }
 
     /// Decides packets that were held.
@@ -158,9 +154,8 @@ extension PacketThread {
         for one in held {
             guard let port = epoch.fabric.port(one.port) else { continue }
             let mayWait = !isOver && one.until > now && one.times < AgentLimits.heldTimes
-            let isAgain = resume(
-                one.packet, at: port, one.port, thread, waited: mayWait ? (one.until, one.times) : nil)
-            if isAgain { continue }
+            let attempt: Attempt = mayWait ? .again(until: one.until, times: one.times) : .last
+            guard decide(kept: one.packet, at: port, attempt, thread) else { continue }
             if !isOver { counters.released &+= 1 }
             counters.heldTime.add(now &+ AgentLimits.heldNanoseconds &- one.until)
         }

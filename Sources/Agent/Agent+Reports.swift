@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Linux
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Answers to queries of tools.
+extension Agent {
+    package func flows() -> [FlowReport] {
+        ask { PacketThread.Message.report($0) }.flatMap(\.self)
+    }
+
+    /// Whether a flow would be decided differently now. Then it is wrong, or about to be replaced.
+    package func isStale(_ flow: FlowReport) -> Bool {
+        ask { PacketThread.Message.check(flow.id, $0) }.contains(true)
+    }
+
+    package func counters() -> AgentCounters {
+        var sum = AgentCounters()
+        for one in ask({ PacketThread.Message.count($0) }) { sum.add(one) }
+        return sum
+    }
+
+    /// Packets and bytes that each rule matched on this host.
+    package func rules() -> [RuleReport] {
+        var sums: [RuleName: (packets: UInt64, bytes: UInt64)] = [:]
+        for report in ask({ PacketThread.Message.rules($0) }).joined() {
+            let before = sums[report.name] ?? (0, 0)
+            sums[report.name] = (before.packets &+ report.packets, before.bytes &+ report.bytes)
+        }
+        return sums.map { RuleReport(name: $0.key, packets: $0.value.packets, bytes: $0.value.bytes) }
+            .sorted { ($0.name.list, $0.name.rule) < ($1.name.list, $1.name.rule) }
+    }
+
+    /// The datapath's ports, with the virtual ports that are bound to them.
+    package func ports() throws -> [PortReport] {
+        let bound = control.withLock { control in
+            Dictionary(control.numbers.map { ($0.value, $0.key) }, uniquingKeysWith: { a, _ in a })
+        }
+        return try datapath.ports().map { PortReport(status: $0, bound: bound[$0.number]) }
+    }
+
+    package func bindings() -> [BindingReport] {
+        control.withLock { control in
+            control.topology.ports.bound(to: host).flatMap { interface, paths in
+                paths.map { path in
+                    BindingReport(
+                        port: path, interface: interface, number: control.numbers[path],
+                        problem: control.problems[path])
+                }
+            }
+            .sorted { $0.port < $1.port }
+        }
+    }
+
+    package func tunnels() -> [TunnelReport] { prober.report().sorted { ($0.host, $0.remote) < ($1.host, $1.remote) } }
+
+    /// Hosts that answer on no tunnel, and detours to those that answer on some tunnels only.
+    package func reach() -> (dead: Set<String>, detours: [String: Detour]) { prober.reach() }
+
+    /// The reason why a tunnel port is missing; `nil` if none is.
+    package var tunnelProblem: String? { control.withLock { $0.tunnelProblem } }
+
+    /// The reason why a rate limit isn't enforced; `nil` if all are.
+    package var meterProblem: String? { control.withLock { $0.meterProblem } }
+
+    /// The reason why a guaranteed rate isn't enforced; `nil` if all are.
+    package var queueProblem: String? { control.withLock { $0.queueProblem } }
+
+    /// The reason why copies of a mirror aren't sent; `nil` if all are.
+    package var collectorProblem: String? { control.withLock { $0.collectorProblem } }
+
+    /// Simulates a packet as if it had arrived at a port of this host, and records each step. Nothing is sent.
+    ///
+    /// - Returns: `nil` if the topology has no such port.
+    package func trace(_ frame: [UInt8], at path: PortPath) -> Verdict? {
+        let fabric = control.withLock { $0.fabric }
+        guard let port = fabric.port(path) else { return nil }
+        var simulator = Simulator(fabric: fabric, state: state)
+        simulator.isTracing = true
+        frame.withUnsafeBytes { bytes in
+            var layout = PacketLayout()
+            let key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            let length = layout.networkLength > 0 ? layout.networkLength : max(0, bytes.count - Int(layout.network))
+            simulator.simulate(
+                SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port)
+        }
+        return simulator.verdict
+    }
+
+    private func ask<Answer: Sendable>(_ message: (Reply<Answer>) -> PacketThread.Message) -> [Answer] {
+        let threads = control.withLock { $0.threads }
+        let replies = threads.map { thread in
+            let reply = Reply<Answer>()
+            thread.post(message(reply))
+            return reply
+        }
+        datapath.wake()
+        return replies.map { $0.take() }
+    }
+}

@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Wire
+
+/// A packet is decided when it arrives, and again after each wait for a neighbor or for state of other hosts.
+enum Attempt: Equatable {
+    /// The packet is that of the current upcall.
+    case first
+    /// The packet has waited for state, and may do so again until the same deadline.
+    case again(until: UInt64, times: Int)
+    /// The packet may not wait for state.
+    case last
+}
+
+/// Packets that enter the virtual network on this host.
+extension PacketThread {
+    /// Decides a packet and carries that out. The order matters, because an answer may come at once, and on any host:
+    ///
+    /// 1. Simulate. If the verdict may be wrong without state that another host has, wait for that.
+    /// 2. Learn, and replicate to the hosts where the answer may arrive.
+    /// 3. Wait for a neighbor's MAC, or for state that may let a dropped packet through.
+    /// 4. Install the flow.
+    /// 5. Send the packet, then those that devices made.
+    ///
+    /// - Returns: false if the packet waits for state.
+    @discardableResult
+    func decide(
+        _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
+    ) -> Bool {
+        simulate(packet, at: port)
+        // Learn nothing from such a packet yet: it may be part of a connection that another host translates.
+        if picksUp(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
+            if holdsForState(packet, at: port, attempt) { return false }
+        }
+        if picksUp(packet.key) || givesAddress, !mayPickUp { simulator.refuse(.notCaughtUp) }
+        var simulations = 1
+        while !learnFromVerdict(thread, at: port), simulations < AgentLimits.translationAttempts {
+            simulate(packet, at: port)
+            simulations += 1
+        }
+        if simulator.verdict.wait != nil {
+            park(packet.owned(), .ingress(epoch.fabric.tag(port)))
+            sendGenerated(thread, generation: 0)
+            return true
+        }
+        if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
+        carryOut(packet, at: port, attempt, thread)
+        return true
+    }
+
+    /// Installs the flow of the packet that was simulated last, and sends the packet.
+    private func carryOut(
+        _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
+    ) {
+        let decision = decision(for: packet.key)
+        let begins = simulator.verdict.beginsConnection
+        if simulator.verdict.isCacheable, !begins, !isOpening(packet.key) { install(decision, thread) }
+        count(simulator.verdict, packet.key, packet.bytes.count, at: port)
+        if simulator.verdict.fragmentSize > 0 {
+            sendFragments(of: packet.owned(), decision.packetActions, thread)
+            sendGenerated(thread, generation: 0)
+        } else if let edit = simulator.verdict.edit {
+            // The datapath can't rewrite ICMP identifiers, nor the packet that an ICMP error quotes.
+            var edited = packet.owned()
+            edit.apply(to: &edited.bytes)
+            thread.execute(decision.packetActions, on: edited)
+            sendGenerated(thread, generation: 0)
+        } else if begins, simulator.verdict.packets.isEmpty {
+            installConnection(of: packet, at: port, thread)
+            execute(decision, on: packet, attempt, thread)
+        } else {
+            execute(decision, on: packet, attempt, thread)
+            // Packets of devices go ahead of a connection's flow, because deciding that overwrites the verdict.
+            sendGenerated(thread, generation: 0)
+            if begins { installConnection(of: packet, at: port, thread) }
+        }
+    }
+
+    private func execute(
+        _ decision: Decision, on packet: borrowing UpcallPacket, _ attempt: Attempt, _ thread: any DatapathThread
+    ) {
+        // The datapath holds only the packet of its current upcall.
+        guard attempt == .first else { return thread.execute(decision.packetActions, on: packet.owned()) }
+        thread.execute(decision.packetActions, on: packet)
+    }
+
+    /// Installs the flows of the packets that follow a connection's first one. They are decided separately, now that the
+    /// connection exists.
+    private func installConnection(of packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
+        var key = packet.key
+        if key.ipProtocol == IPProtocol.tcp, key.tcpFlags & TCPFlags.ack == 0 {
+            // Segments without ACK are always decided, so that reused ports begin a new connection. All later segments have ACK.
+            key.tcpFlags = TCPFlags.ack
+            counters.simulated &+= 1
+            resimulate(key)
+        } else {
+            simulate(packet, at: port)
+        }
+        installKnown(key, thread)
+        if sharesFlows { installReturn(thread) }
+    }
+
+    /// Decides a packet that has waited. Returns false if it waits for state again.
+    @discardableResult
+    func decide(kept: OwnedPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread) -> Bool {
+        kept.parsed { decide($0, at: port, attempt, thread) }
+    }
+
+    /// Decides packets that waited for a neighbor.
+    func resume(_ packets: [NeighborQueue.Parked], _ thread: any DatapathThread) {
+        for parked in packets {
+            switch parked.origin {
+            case .leaving(let tag, let isRouted, let answers):
+                guard let port = epoch.fabric.port(tag) else { continue }
+                send(
+                    parked.packet.bytes, leaving: port, isRouted: isRouted, answers: answers, thread, generation: 1)
+            case .ingress(let tag):
+                guard let port = epoch.fabric.port(tag) else { continue }
+                decide(kept: parked.packet, at: port, .last, thread)
+            }
+        }
+    }
+
+    private func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex) {
+        counters.simulated &+= 1
+        simulator.simulate(
+            SimulatedPacket(
+                key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
+                length: packet.length),
+            at: port)
+    }
+
+    /// Whether a packet opens or resets a tracked TCP connection. Such packets get no flow.
+    func isOpening(_ key: FlowKey) -> Bool {
+        key.ipProtocol == IPProtocol.tcp && key.tcpFlags & TCPFlags.ack == 0
+            && !(simulator.verdict.connections.isEmpty && simulator.verdict.translations.isEmpty)
+    }
+
+    func count(_ verdict: borrowing Verdict, _ key: FlowKey, _ length: Int, at port: PortIndex) {
+        if !verdict.logs.isEmpty { log(verdict, key, at: port) }
+        if !verdict.rules.isEmpty {
+            ruleCounts.count(ruleCounts.place(of: verdict.rules, epoch.fabric), packets: 1, bytes: UInt64(length))
+        }
+        guard let reason = verdict.drop else { return }
+        counters.drops[reason, default: 0] &+= 1
+        if reason == .spoofedMAC || reason == .spoofedAddress {
+            epoch.machines?.refuse(
+                .init(mac: key.etherSource, fault: .init(reason, key), seen: now), at: epoch.fabric.path(port))
+        }
+    }
+
+    func park(_ packet: OwnedPacket, _ origin: NeighborQueue.Parked.Origin) {
+        guard let query = waitedFor else { return }
+        let isParked = neighborQueue.park(.init(packet: packet, origin: origin), for: query, now: now)
+        if isParked { counters.parked &+= 1 } else { counters.parkingFull &+= 1 }
+    }
+
+    /// The neighbor whose MAC the last simulation needs.
+    var waitedFor: NeighborQueue.Query? {
+        simulator.verdict.wait.map { .init(address: $0.address, port: epoch.fabric.tag($0.port)) }
+    }
+
+    /// Learns what the last simulation taught, and replicates it to other hosts.
+    ///
+    /// - Parameters:
+    ///   - isPacket: whether a packet was simulated. Otherwise it was a flow of an earlier run, from which only connections are learned.
+    ///   - port: the ingress port.
+    /// - Returns: whether the verdict stands. It doesn't if another packet took the proposed translation port meanwhile: simulate again.
+    @discardableResult
+    func learnFromVerdict(_ thread: any DatapathThread, isPacket: Bool = true, at port: PortIndex? = nil) -> Bool {
+        if simulator.verdict.learned.isEmpty { return true }
+        var news: Set<Tag> = []
+        var stands = true
+        var newEntries = NewLogEntries()
+        // Count connections to the port of the sender, even if the packet comes back from a service.
+        let owner = port.map { epoch.fabric.owner(of: simulator.ingress ?? $0) }
+        for learned in simulator.verdict.learned {
+            if !isPacket, !learned.isOfConnection { continue }
+            switch state.learn(learned, owner: owner, now: now, newEntries: &newEntries) {
+            case .news: news.formUnion(learned.tags)
+            case .known: break
+            case .conflict: stands = false
+            case .refused:
+                // Drop the packet. Without its connection the answers would be dropped. An unrecorded lease could be given out twice.
+                if learned.isOfConnection { simulator.refuse() }
+                if case .lease = learned { simulator.refuse() }
+            }
+        }
+        replicate(newEntries, news: news)
+        if !news.isEmpty { announce(news) }
+        if !stands { simulator.refuse() }
+        return stands
+    }
+}
