@@ -81,6 +81,8 @@ package struct PortRecord: Sendable {
     package var mtu: Int32 = 0
     /// Whether it is in an Ethernet segment: ports that lead to the same network outside.
     package var isInSegment = false
+    /// Whether it has servers in ``FabricTables/dhcpServers``.
+    package var relaysDHCP = false
     package var tag: Tag
     package var tenant: Tag
 

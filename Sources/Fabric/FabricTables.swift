@@ -64,6 +64,8 @@ package struct FabricTables: Sendable {
     package var segments = SegmentTable()
     /// BGP peers of uplinks' daemons. An uplink whose configuration has a snippet isn't listed, because its peers aren't known.
     package var daemonPeers: [Int32: Set<IPAddress>] = [:]
+    /// Servers that routers' ports relay DHCP and DHCPv6 to.
+    package var dhcpServers: [Int32: [IPAddress]] = [:]
     /// Bridges and ports by name, for DNS queries of machines.
     package var names = NameTable()
     var freePorts: [Int32] = []
@@ -213,6 +215,8 @@ package struct FabricTables: Sendable {
         record.isInSegment = port.segment != nil
         record.mtu = Int32(topology.vxlanMTU(of: port) ?? 0)
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
+        record.relaysDHCP = !port.dhcpRelay.isEmpty
+        if record.relaysDHCP || old.relaysDHCP { dhcpServers[index] = record.relaysDHCP ? port.dhcpRelay : nil }
         record.mac = port.mac
         if port.learnsMAC {
             record.macSource = port.learnedAt != nil ? .learned : port.awaitsMAC ? .awaited : .configured
@@ -341,7 +345,8 @@ package struct FabricTables: Sendable {
             guard port.attachment == .peer, port.vlan == 0, ports[Int(port.peer)].isRouter else { continue }
             let far = ports[Int(port.peer)]
             let own = addresses[Int(far.addressStart)..<Int(far.addressStart + far.addressCount)]
-            routers.append(.init(addresses: Array(own), mac: far.mac, index: port.peer))
+            let relays = dhcpServers[port.peer]?.contains { $0.family == .ipv6 } ?? false
+            routers.append(.init(addresses: Array(own), mac: far.mac, index: port.peer, relaysDHCPv6: relays))
         }
         let mtu = Int(mtus.min() ?? 1500)
         responders[index] =

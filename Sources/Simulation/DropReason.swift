@@ -66,6 +66,8 @@ package enum DropReason: String, Sendable, CaseIterable {
     case serverRemoved = "the connection's server was removed"
     /// The bridge has no free address for the machine, or leases none.
     case noLease = "no address to give"
+    /// A router's port refused to relay a message of DHCP. The trace has the details.
+    case notRelayed = "DHCP message not relayed"
     /// No source port is left for the translation, or this host has no block of ports yet.
     case portsExhausted = "no port left to translate to"
     /// This host has just started. Other hosts may know the packet's connection or lease.

@@ -201,6 +201,7 @@ extension Simulator {
         let savedWritten = written
         let savedHeader = headerIndex
         let before = verdict.outputs.count
+        var isRelayed = false
         // Each copy has its own path and its own count of entered ports. `portsEnteredByAll` limits the work for all.
         let entered = portsEntered
         let through = traversedCount
@@ -209,10 +210,12 @@ extension Simulator {
             if out == ingress { continue }
             let port = fabric.ports[Int(out)]
             // Floods don't reach routers: requests for their addresses were answered before. Routers only learn that a neighbor
-            // has moved.
+            // has moved, and relay DHCP.
             if port.attachment == .peer, fabric.ports[Int(port.peer)].isRouter {
                 // Frames with more tags aren't meant for routers, and weren't checked for spoofed addresses.
-                if wanted == nil, isBare(bridge), !bridge.isVLANAware || port.vlan == vlan { overhear(port.peer) }
+                guard wanted == nil, isBare(bridge), !bridge.isVLANAware || port.vlan == vlan else { continue }
+                overhear(port.peer)
+                if fabric.ports[Int(port.peer)].relaysDHCP, relayBroadcast(at: port.peer, packet) { isRelayed = true }
                 continue
             }
             if let wanted, port.attachment != .peer,
@@ -248,7 +251,7 @@ extension Simulator {
             }
             (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
         }
-        if verdict.outputs.count == before { drop(nobody, at: ingress) }
+        if verdict.outputs.count == before, !isRelayed { drop(nobody, at: ingress) }
         isFlooding = wasFlooding
     }
 

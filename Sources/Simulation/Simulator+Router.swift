@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -24,6 +25,7 @@ extension Simulator {
             if !isGroup { prohibit(at: index, packet) }
             return
         }
+        if isGroup, port.relaysDHCP, relayBroadcast(at: index, packet) { return }
         switch key.etherType {
         case EtherType.arp: routerARP(index, port)
         case EtherType.ipv4: routeIPv4(index, port, router, isGroup, packet)
@@ -150,7 +152,8 @@ extension Simulator {
             return unreachable(v4Code: 0, v6Code: 0, at: index, packet)
         }
         switch record.action {
-        case .local: deliverToRouter(index, destination, packet)
+        case .local:
+            if !relayUnicast(to: record.port, from: index, packet) { deliverToRouter(index, destination, packet) }
         case .broadcast: drop(.directedBroadcast, at: index)
         case .blackhole:
             if isTracing {
@@ -167,28 +170,37 @@ extension Simulator {
         }
     }
 
-    /// Sends a packet of the router itself by its routes. False: no route leads to the destination.
-    mutating func originate(_ index: Int32, _ packet: borrowing SimulatedPacket) -> Bool {
-        let port = fabric.ports[Int(index)]
+    /// Sends a packet of the router itself by its routes. If that fails, a reply goes back to the MAC that its request came from.
+    /// Packets that reply to none have no destination MAC yet.
+    mutating func originate(_ index: Int32, _ packet: borrowing SimulatedPacket) {
         let destination = key.ipDestination
-        guard port.isRouter, destination.v6?.isLinkLocal != true else { return false }
+        let isReply = key.etherDestination != .zero
+        var next: (port: Int32, address: IPAddress)?
+        if destination.v6?.isLinkLocal == true {
+            if !isReply { next = (index, destination) }
+        } else if let route = ownRoute(to: destination, from: index) {
+            next = (route.port, route.gateway.isUnspecified ? destination : route.gateway)
+        }
+        if let next, let mac = resolve(next.address, behind: next.port) {
+            setMACs(from: next.port, to: mac)
+            return leave(next.port, from: -1, packet)
+        }
+        if verdict.wait != nil { return }
+        guard isReply else { return drop(next == nil ? .noRoute : .neighborUnreachable, at: index) }
+        leave(index, from: -1, packet)
+    }
+
+    /// The route by which a port's router sends packets of its own.
+    mutating func ownRoute(to destination: IPAddress, from index: Int32) -> RouteRecord? {
+        let port = fabric.ports[Int(index)]
+        guard port.isRouter else { return nil }
         let router = fabric.routers[Int(port.device)]
-        let isV6 = destination.family == .ipv6
         skippedRoutes = 0
-        let root = isV6 ? router.root6 : router.root4
+        let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
         let learned = LearnedLookup(fabric, router, destination)
-        guard let (route, _) = choose(staticMatch, learned, destination, root: root, router), route.action == .forward
-        else {
-            return false
-        }
-        let isDirect = route.gateway.high | route.gateway.low == 0
-        guard let mac = resolve(isDirect ? destination : route.gateway, behind: route.port) else {
-            return verdict.wait != nil
-        }
-        setMACs(from: route.port, to: mac)
-        leave(route.port, from: -1, packet)
-        return true
+        let route = choose(staticMatch, learned, destination, root: root, router)?.route
+        return route?.action == .forward ? route : nil
     }
 
     private mutating func forward(

@@ -155,7 +155,7 @@ package struct Simulator: ~Copyable {
         self.isFromBridge = isFromBridge
         defer { self.isFromBridge = false }
         verdict.isCacheable = false
-        if !isRouted || !originate(port.value, packet) { leave(port.value, from: -1, packet) }
+        if isRouted { originate(port.value, packet) } else { leave(port.value, from: -1, packet) }
         finish()
     }
 

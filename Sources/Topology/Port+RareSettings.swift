@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Settings that few ports have. They lie behind one reference, so that the others are small: a cluster keeps 100,000 ports,
 /// and copies one with each change.
@@ -10,6 +11,7 @@ final class RareSettings: Sendable, Equatable {
         var segment: EthernetSegment?
         var vxlan: VXLANEnd?
         var uplink: Uplink?
+        var dhcpRelay: [IPAddress] = []
     }
     let fields: Fields
 
@@ -52,6 +54,11 @@ extension Port {
     package var uplink: Uplink? {
         get { rare?.fields.uplink }
         set { change { $0.uplink = newValue } }
+    }
+    /// DHCP and DHCPv6 servers that a router's port relays requests from its network to.
+    package var dhcpRelay: [IPAddress] {
+        get { rare?.fields.dhcpRelay ?? [] }
+        set { change { $0.dhcpRelay = newValue } }
     }
 
     private mutating func change(_ body: (inout RareSettings.Fields) -> Void) {

@@ -16,16 +16,16 @@ package struct DHCPv6Relays: Sendable, Equatable {
     }
 
     /// Options of relays by number (RFC 8415 section 21, 6939).
-    private enum Option {
+    enum Option {
         static let message: UInt16 = 9
         static let interface: UInt16 = 18
         static let linkLayerAddress: UInt16 = 79
     }
 
-    private static let forward: UInt8 = 12
-    private static let reply: UInt8 = 13
+    static let forward: UInt8 = 12
+    static let reply: UInt8 = 13
     /// Limit of relays per message. HOP_COUNT_LIMIT is one less, as it doesn't count the first relay (section 7.6).
-    private static let limit = 9
+    static let limit = 9
 
     /// Ordered from the server to the client; never empty.
     private let relays: [Relay]

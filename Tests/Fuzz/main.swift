@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
 import FlowState
+import FlowTables
 // Any bytes into any parser. The first byte chooses which; libFuzzer finds the rest.
 import Glibc
 import Gossip
@@ -96,6 +97,11 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = PortPath(text)
         if let message = DHCPMessage(Array(bytes)) {
             _ = DHCPMessage(message.encoded(message.options.keys.sorted(), largest: 1400))
+        }
+        for own in ["10.0.1.1", "fd00:1::1"].compactMap({ IPAddress($0) }) {
+            let agent = DHCPRelayAgent(address: own)
+            let sender = DHCPRelayAgent.Sender(mac: MACAddress(bits: 2), address: own, port: "p", mayActForOthers: true)
+            _ = (try? agent.forward(Array(bytes), from: sender), try? agent.deliver(Array(bytes)))
         }
         _ = (GroupMessage(igmp: Array(bytes)), GroupMessage(mld: Array(bytes)))
         if let query = DNSQuery(Array(bytes)) { _ = (query.answer(code: .refused), query.reverseAddress) }

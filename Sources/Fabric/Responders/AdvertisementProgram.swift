@@ -78,7 +78,9 @@ package final class AdvertisementProgram: Sendable {
     init(_ bridge: Bridge, _ routers: [DHCPProgram.RouterPort], mtu: Int) {
         var speakers: [Speaker] = []
         let managed = bridge.dhcp.filter { $0.subnet.family == .ipv6 }
-        let flags = managed.reduce(UInt32(0)) { $0 | $1.advertisedFlags } << 16
+        // The flags "managed" and "other": servers behind a relay may have both addresses and settings.
+        let relayed: UInt32 = managed.isEmpty && routers.contains(where: \.relaysDHCPv6) ? 0xc0 : 0
+        let flags = managed.reduce(relayed) { $0 | $1.advertisedFlags } << 16
         // Machines configure no addresses of their own in networks where DHCPv6 gives them some.
         let given = Set(managed.filter { !$0.isStateless }.map(\.subnet))
         var left = bridge.advertised

@@ -10,6 +10,7 @@ package final class DHCPProgram: Sendable {
         var mac: MACAddress
         /// Index in the fabric.
         var index: Int32
+        var relaysDHCPv6: Bool
     }
 
     /// A subnet with its server, pool and encoded options.
