@@ -82,7 +82,9 @@ let package = Package(
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
         // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
-        room("Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")], inlined),
+        room(
+            "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")], inlined
+        ),
         room("FlowTables", ["Wire", "Topology"], inlined),
         room("Datapath", ["Wire", "Linux", "Netlink", "CLinux", "CNetlink"]),
         room(
@@ -95,21 +97,33 @@ let package = Package(
         room("Manifest", ["Wire", "Topology", .product(name: "Yams", package: "Yams")], small),
 
         // Floor 4: what happens to a packet; what packets left behind, on all hosts.
-        room("Simulation", ["Wire", "Topology", "Fabric", "FlowTables", .product(name: "HashTreeCollections", package: "swift-collections")]),
+        room(
+            "Simulation",
+            [
+                "Wire", "Topology", "Fabric", "FlowTables",
+                .product(name: "HashTreeCollections", package: "swift-collections"),
+            ]),
         room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
 
         // Floor 5: the forwarding engine.
         room(
             "Agent",
-            ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux", "Netlink", .product(name: "DequeModule", package: "swift-collections")]),
+            [
+                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux",
+                "Netlink", .product(name: "DequeModule", package: "swift-collections"),
+            ]),
 
         // ... and how members of pools are checked, from inside their network.
         room(
             "Names",
-            ["Wire", "FlowTables", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"), .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio")]),
+            ["Wire", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"), .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio")]),
         room(
             "Health",
-            ["Wire", "Topology", "FlowTables", "Netlink", "TLS", "Linux", "CLinux", .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio")]),
+            [
+                "Wire", "Topology", "FlowTables", "Netlink", "TLS", "Linux", "CLinux",
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+            ]),
 
         // ... and how routers outside are spoken with.
         room("Gateway", ["Wire", "Topology", "Netlink", "Linux", "CLinux"], small),
@@ -134,7 +148,11 @@ let package = Package(
         // Floor 8: one node.
         room(
             "Node",
-            ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest", "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux", "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio")], small),
+            [
+                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Manifest",
+                "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux",
+                "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
+            ], small),
 
         // ... and a whole cluster on one host.
         room("Lab", ["Wire", "Topology", "Manifest", "API", "Founding", "Linux", "Netlink", "CLinux"], small),
@@ -165,7 +183,11 @@ let package = Package(
         .target(name: "CCount", path: "Tests/Bench/CCount"),
         .executableTarget(
             name: "selvage-bench",
-            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest", "FlowState", "Gossip", "Agent", "Consensus", "Store", "TLS", "Linux", "CLinux", "CCount", "TestSupport", .product(name: "ArgumentParser", package: "swift-argument-parser")],
+            dependencies: [
+                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest", "FlowState", "Gossip", "Agent",
+                "Consensus", "Store", "TLS", "Linux", "CLinux", "CCount", "TestSupport",
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
             path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
         tests("Wire"),
         tests("Topology", ["Wire"]),
@@ -192,11 +214,17 @@ let package = Package(
         // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
         .target(
             name: "ClusterSimulation",
-            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent", "TestSupport"], path: "Tests/ClusterSimulation",
+            dependencies: [
+                "Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent",
+                "TestSupport",
+            ], path: "Tests/ClusterSimulation",
             swiftSettings: strict),
         .executableTarget(
             name: "selvage-sim",
-            dependencies: ["ClusterSimulation", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire", "Fabric", "FlowTables", "Simulation", .product(name: "ArgumentParser", package: "swift-argument-parser")],
+            dependencies: [
+                "ClusterSimulation", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire", "Fabric",
+                "FlowTables", "Simulation", .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
             path: "Tests/Simulator", swiftSettings: strict, linkerSettings: alone),
     ]
 )
@@ -205,7 +233,11 @@ if let fuzzer {
     package.targets.append(
         .executableTarget(
             name: "selvage-fuzz",
-            dependencies: ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath", "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport", .product(name: "NIOCore", package: "swift-nio")],
+            dependencies: [
+                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
+                "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport",
+                .product(name: "NIOCore", package: "swift-nio"),
+            ],
             path: "Tests/Fuzz", exclude: ["Corpus"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],
             linkerSettings: [.unsafeFlags([fuzzer, "-lstdc++"])]))

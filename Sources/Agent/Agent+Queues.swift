@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import Netlink
 import Topology
 import Wire

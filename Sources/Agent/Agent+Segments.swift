@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
 import FlowState
+import Simulation
 import Synchronization
 import Topology
 import Wire

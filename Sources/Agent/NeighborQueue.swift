@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import FlowTables
-import Simulation
 import Wire
 
 /// Neighbors that are being queried, and the packets that wait for them. If a neighbor doesn't answer, its packets are simulated again,
@@ -127,7 +126,8 @@ extension OwnedPacket {
             // The first seven words hold tunnel and port, see ``FlowKey``.
             for word in 0..<7 { parsed.words[word] = key.words[word] }
             let length = layer3Length(layout, frameLength: bytes.count, offload: offload)
-            return body(UpcallPacket(cookie: 0, key: parsed, layout: layout, bytes: bytes, offload: offload, length: length))
+            return body(
+                UpcallPacket(cookie: 0, key: parsed, layout: layout, bytes: bytes, offload: offload, length: length))
         }
     }
 }

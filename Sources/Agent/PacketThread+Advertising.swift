@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import Simulation
 
 /// Router advertisements and multicast queries that bridges send unasked. The first packet thread of a host sends them.
 extension PacketThread {

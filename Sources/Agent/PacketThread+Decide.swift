@@ -90,7 +90,8 @@ extension PacketThread {
 
     /// Installs the flows of the packets that follow a connection's first one. They are decided separately, now that the
     /// connection exists.
-    private func installConnection(of packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
+    private func installConnection(of packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread)
+    {
         var key = packet.key
         if key.ipProtocol == IPProtocol.tcp, key.tcpFlags & TCPFlags.ack == 0 {
             // Segments without ACK are always decided, so that reused ports begin a new connection. All later segments have ACK.

@@ -39,7 +39,9 @@ final class ConnectionRows: TrackedRows {
 
     func match(_ key: ConnectionKey, now: UInt64) -> Record? {
         let (tuple, zone) = (key.tuple, key.zone)
-        return state.withLock { $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone) }
+        return state.withLock {
+            $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone)
+        }
     }
 
     func record(_ key: ConnectionKey) -> Record? { state.withLock { $0.table.record(key.tuple, zone: key.zone) } }
@@ -50,7 +52,8 @@ final class ConnectionRows: TrackedRows {
         let (tuple, zone) = (row.key.tuple, row.key.zone)
         let merged = state.withLock { state in
             state.now = max(state.now, now)
-            return state.table.merge(tuple, zone: zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now)
+            return state.table.merge(
+                tuple, zone: zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now)
         }
         return merged == .news ? [.connection(tuple, zone: zone), .connection(tuple.pair, zone: zone)] : []
     }

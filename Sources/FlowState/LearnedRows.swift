@@ -50,7 +50,10 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     /// - Parameter changed: called for each entry that is added, removed or replaced by another value. The table is locked
     ///   meanwhile.
-    init(_ replicationLog: ReplicationLog, _ bounds: LearnedBounds = LearnedBounds(Key.limits), changed: (@Sendable (Key) -> Void)? = nil) {
+    init(
+        _ replicationLog: ReplicationLog, _ bounds: LearnedBounds = LearnedBounds(Key.limits),
+        changed: (@Sendable (Key) -> Void)? = nil
+    ) {
         self.replicationLog = replicationLog
         self.bounds = bounds
         self.changed = changed

@@ -80,7 +80,9 @@ extension TrackedRows {
         out.age(now, record.life.used)
     }
 
-    private func read(_ reader: inout ByteReader, _ form: UInt8, older: UInt64 = 0) throws(MalformedBytes) -> ConnectionRow {
+    private func read(_ reader: inout ByteReader, _ form: UInt8, older: UInt64 = 0) throws(MalformedBytes)
+        -> ConnectionRow
+    {
         let key = try ConnectionKey(reading: &reader, form)
         let tuple = key.tuple
         return try ConnectionRow(
@@ -124,7 +126,9 @@ extension TrackedRows {
                 var found: [Record] = []
                 let next = records.visit(from: place, looking: 8192) { record in
                     guard all || record.life.isShared, buckets[TableDigest.bucket(record.digestKey)],
-                        all ? records.expiry(record) > now : records.end(record) > now &+ StateLimits.comparedNanoseconds
+                        all
+                            ? records.expiry(record) > now
+                            : records.end(record) > now &+ StateLimits.comparedNanoseconds
                     else { return }
                     found.append(record)
                 }

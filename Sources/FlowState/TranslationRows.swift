@@ -95,7 +95,9 @@ final class TranslationRows: TrackedRows {
 
     func match(_ key: ConnectionKey, now: UInt64) -> Record? {
         let (tuple, zone) = (key.tuple, key.zone)
-        return state.withLock { $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone) }
+        return state.withLock {
+            $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone)
+        }
     }
 
     func record(_ key: ConnectionKey) -> Record? {
@@ -109,7 +111,8 @@ final class TranslationRows: TrackedRows {
         state.withLock { state in
             state.now = max(state.now, now)
             return state.table.merge(
-                row.key.tuple, row.reply, zone: row.key.zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now) ?? []
+                row.key.tuple, row.reply, zone: row.key.zone, stamp: row.stamp, milestones: row.milestones,
+                age: row.age, now: now) ?? []
         }
     }
 }

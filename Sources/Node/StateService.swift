@@ -2,7 +2,6 @@ import Agent
 import Consensus
 import FlowState
 import FlowTables
-import Simulation
 // SPDX-License-Identifier: Apache-2.0
 import Founding
 import Gossip

@@ -262,7 +262,9 @@ extension Simulator {
         depend(on: record.tag)
         guard record.isReachable else { return }
         if isTracing {
-            note("flood", bridge: device, "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
+            note(
+                "flood", bridge: device,
+                "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
         }
         emit(.remote(HostIndex(host), key: bridge.floodKey))
     }

@@ -27,7 +27,9 @@ extension Simulator {
             learnNeighbor(IPAddress(sender), key.arpSource, owner: found.owner)
         }
         if isTracing {
-            note("arp", bridge: device, "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+            note(
+                "arp", bridge: device,
+                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
         }
         let frame = Frame.arp(
             operation: 2, sender: (mac, target), target: (key.arpSource, sender),
@@ -48,7 +50,9 @@ extension Simulator {
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
         if isTracing {
-            note("bridge", bridge: device, "MAC of the machine at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
+            note(
+                "bridge", bridge: device,
+                "MAC of the machine at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
         }
         deliver(to: neighbor.port, from: index, vlan, bridge, packet)
         return true
@@ -101,7 +105,9 @@ extension Simulator {
             learnNeighbor(IPAddress(source), key.arpSource, owner: found.owner)
         }
         if isTracing {
-            note("nd", bridge: device, "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+            note(
+                "nd", bridge: device,
+                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
         }
         let frame = Frame.neighborAdvertisement(
             target: target, mac: mac,

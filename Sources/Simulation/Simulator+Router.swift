@@ -157,12 +157,16 @@ extension Simulator {
         case .broadcast: drop(.directedBroadcast, at: index)
         case .blackhole:
             if isTracing {
-                note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) blackhole")
+                note(
+                    "router", router: port.device,
+                    "\(destination) -> \(Prefix(destination, length: prefixLength)) blackhole")
             }
             drop(.blackhole, at: index)
         case .reject:
             if isTracing {
-                note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) reject")
+                note(
+                    "router", router: port.device,
+                    "\(destination) -> \(Prefix(destination, length: prefixLength)) reject")
             }
             drop(.rejected, at: index)
             prohibit(at: index, packet)
@@ -217,7 +221,9 @@ extension Simulator {
         let isDirect = route.gateway.high | route.gateway.low == 0
         let next = isDirect ? destination : route.gateway
         if isTracing {
-            note("router", router: port.device, "\(destination) -> \(Prefix(destination, length: prefixLength)) "
+            note(
+                "router", router: port.device,
+                "\(destination) -> \(Prefix(destination, length: prefixLength)) "
                     + (isDirect ? "connected" : "via \(route.gateway)")
                     + ", port \(fabric.portPaths[Int(route.port)]), ttl \(ttl) -> \(ttl - 1)")
         }

@@ -146,9 +146,13 @@ package struct DHCPRelayAgent: Sendable {
 
     // MARK: - IPv6
 
-    private func wrap(_ request: [UInt8], _ sender: Sender, _ own: IPv6Address, _ peer: IPv6Address) throws(Refusal) -> [UInt8] {
+    private func wrap(_ request: [UInt8], _ sender: Sender, _ own: IPv6Address, _ peer: IPv6Address) throws(Refusal)
+        -> [UInt8]
+    {
         // Messages of unknown types are relayed, too (section 19).
-        guard request.count >= 4, !Self.isReply(request, .ipv6), !peer.isUnspecified, !peer.isMulticast else { throw .malformed }
+        guard request.count >= 4, !Self.isReply(request, .ipv6), !peer.isUnspecified, !peer.isMulticast else {
+            throw .malformed
+        }
         let isRelayed = request[0] == DHCPv6Relays.forward
         if isRelayed, !sender.mayActForOthers { throw .forOthers }
         if isRelayed, Int(request[1]) + 1 >= DHCPv6Relays.limit { throw .loop }

@@ -110,8 +110,7 @@ final class Hosts: Sendable {
         }
     }
 
-    func connection(_ host: Int, _ tuple: ConnectionTuple, zone: Wire.Tag, flags: UInt16 = 0) -> ConnectionMatch?
-    {
+    func connection(_ host: Int, _ tuple: ConnectionTuple, zone: Wire.Tag, flags: UInt16 = 0) -> ConnectionMatch? {
         hosts[host].table.connection(tuple, zone: zone, flags: flags)
     }
 

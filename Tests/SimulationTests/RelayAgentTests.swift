@@ -43,11 +43,15 @@ import Wire
         return topology
     }
 
-    private func host(_ name: String = "h1", _ servers: [String] = ["10.0.2.11", "10.0.2.12", "fd00:2::11"]) throws -> Host {
+    private func host(_ name: String = "h1", _ servers: [String] = ["10.0.2.11", "10.0.2.12", "fd00:2::11"]) throws
+        -> Host
+    {
         Host(topology: try topology(servers), state: TableState(), host: name)
     }
 
-    private func message(_ kind: DHCPMessage.Kind = .discover, _ change: (inout DHCPMessage) -> Void = { _ in }) -> [UInt8] {
+    private func message(_ kind: DHCPMessage.Kind = .discover, _ change: (inout DHCPMessage) -> Void = { _ in })
+        -> [UInt8]
+    {
         var message = DHCPMessage(kind, isRequest: kind == .discover, transaction: 7, mac: client)
         message.options = [61: [1, 2, 3], 224: [9]]
         if kind != .discover { message.relay = IPv4Address(bits: 0x0a00_0101) }
@@ -71,7 +75,9 @@ import Wire
         return host.send(frame, at: "t/b/one")
     }
 
-    @Test func `each server gets the request with the relay's address and the client's port, and nothing else changed`() throws {
+    @Test func `each server gets the request with the relay's address and the client's port, and nothing else changed`()
+        throws
+    {
         let host = try host()
         let verdict = host.send(broadcast(message()), at: "t/a/client")
         let sent = host.answers(verdict)
@@ -213,7 +219,8 @@ import Wire
             ((1...9).map { "10.0.2.\($0)" }, "t/gw/a", "9 servers"),
         ]
         for (servers, port, reason) in cases {
-            #expect(try topology(servers, at: port).problems().map { $0.reason.hasSuffix(reason) } == [true], "\(reason)")
+            #expect(
+                try topology(servers, at: port).problems().map { $0.reason.hasSuffix(reason) } == [true], "\(reason)")
         }
     }
 }

@@ -154,7 +154,8 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
         }
         view = ChainView(
             tag: tag, count: source.entries.count, words: words, entries: arena.keep(source.entries),
-            extras: arena.keep(source.extras), tags: arena.keep(source.tags), dimensions: arena.keep(dimensions), rows: arena.keep(rows),
+            extras: arena.keep(source.extras), tags: arena.keep(source.tags), dimensions: arena.keep(dimensions),
+            rows: arena.keep(rows),
             flagsMask: source.flagsMask)
         self.arena = arena
     }

@@ -81,9 +81,11 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
             return PoolView(
                 tag: .pool(pool.path), algorithm: pool.algorithm, persistence: pool.persistence ?? 0,
                 isMonitored: pool.monitor != nil,
-                members: arena.keep(members), memberCount: members.count, byAddress: arena.keep(byAddress.map { UInt16($0) }),
+                members: arena.keep(members), memberCount: members.count,
+                byAddress: arena.keep(byAddress.map { UInt16($0) }),
                 turns: arena.keep(turns), turnCount: turns.count,
-                accepting: arena.keep(accepting.map { UInt16($0) }), acceptingCount: accepting.count, lookup: arena.keep(lookup),
+                accepting: arena.keep(accepting.map { UInt16($0) }), acceptingCount: accepting.count,
+                lookup: arena.keep(lookup),
                 lookupCount: lookup.count)
         }
         (v4, v6) = (view(.ipv4), view(.ipv6))
@@ -156,7 +158,9 @@ extension Tag {
     /// A pool of servers.
     package static func pool(_ path: DevicePath) -> Tag { Tag(bits: stableHash("pool \(path)")) }
     /// A pool in one router, where turns and returning clients are counted.
-    package static func balance(_ pool: Tag, zone: Tag) -> Tag { Tag(bits: mix(pool.bits ^ 0xba1a_0000_0000_0017, zone.bits)) }
+    package static func balance(_ pool: Tag, zone: Tag) -> Tag {
+        Tag(bits: mix(pool.bits ^ 0xba1a_0000_0000_0017, zone.bits))
+    }
     /// A pool in one router: turns, returning clients and health checks belong to both.
     package static func balance(_ pool: DevicePath, router: DevicePath) -> Tag {
         .balance(.pool(pool), zone: .router(router))

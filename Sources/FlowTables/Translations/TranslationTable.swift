@@ -186,7 +186,8 @@ package struct TranslationTable: ~Copyable {
             slot.pointee.reply == reply
         {
             records.last = Int32(truncatingIfNeeded: index[first] ?? 0)
-            guard stamp == slot.pointee.stamp
+            guard
+                stamp == slot.pointee.stamp
                     || slot.pointee.life.givesWay(to: life, stamp, from: slot.pointee.stamp) == true
             else { return [] }
             let isOver = isOver(slot, now)

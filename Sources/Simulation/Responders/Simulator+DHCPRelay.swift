@@ -42,11 +42,15 @@ extension Simulator {
     /// The port's agent, if it is in service and the packet is a datagram for it.
     private mutating func relayAgent(at index: Int32) -> DHCPRelayAgent? {
         let port = fabric.ports[Int(index)]
-        guard let family = servers(of: index).first?.family, isDatagram(to: DHCPRelayAgent.port(family)) else { return nil }
+        guard let family = servers(of: index).first?.family, isDatagram(to: DHCPRelayAgent.port(family)) else {
+            return nil
+        }
         let router = fabric.routers[Int(port.device)]
         depend(on: router.tag)
         guard port.isEnabled, router.isEnabled else { return nil }
-        return fabric.addresses(of: port).first { $0.address.family == family }.map { DHCPRelayAgent(address: $0.address) }
+        return fabric.addresses(of: port).first { $0.address.family == family }.map {
+            DHCPRelayAgent(address: $0.address)
+        }
     }
 
     private mutating func relay(request: [UInt8], _ agent: DHCPRelayAgent, _ index: Int32) {
@@ -58,7 +62,8 @@ extension Simulator {
             let payload = try agent.forward(request, from: sender)
             for server in servers(of: index) {
                 if isTracing {
-                    let outcome = ownRoute(to: server, from: index) == nil ? "no route" : "relayed from \(agent.address)"
+                    let outcome =
+                        ownRoute(to: server, from: index) == nil ? "no route" : "relayed from \(agent.address)"
                     note("dhcp", Int(index), "request of \(key.etherSource): \(outcome) to \(server)")
                 }
                 send(payload, from: agent.address, index, to: server, port: key.destinationPort, mac: nil)
@@ -86,11 +91,13 @@ extension Simulator {
 
     /// Sends a datagram of the agent: out of its port to a MAC, or without one by the router's routes.
     private mutating func send(
-        _ payload: [UInt8], from source: IPAddress, _ index: Int32, to destination: IPAddress, port: UInt16, mac: MACAddress?
+        _ payload: [UInt8], from source: IPAddress, _ index: Int32, to destination: IPAddress, port: UInt16,
+        mac: MACAddress?
     ) {
         let frame = Frame.udp(
             etherSource: fabric.ports[Int(index)].mac, etherDestination: mac ?? .zero, source: source,
-            destination: destination, sourcePort: DHCPRelayAgent.port(source.family), destinationPort: port, data: payload)
+            destination: destination, sourcePort: DHCPRelayAgent.port(source.family), destinationPort: port,
+            data: payload)
         answer(frame, from: index, isRouted: mac == nil)
     }
 

@@ -129,7 +129,8 @@ extension Simulator {
     }
 
     /// Whether the bridge between client and server is sure to see the answers, because there is no other path between them.
-    private mutating func bringsAnswers(_ place: FilterContext, _ tuple: ConnectionTuple, toward next: IPAddress) -> Bool
+    private mutating func bringsAnswers(_ place: FilterContext, _ tuple: ConnectionTuple, toward next: IPAddress)
+        -> Bool
     {
         let own = fabric.ports[Int(place.outPort)]
         guard place.inPort == place.outPort, own.attachment == .peer, next == tuple.destination, next != tuple.source

@@ -21,9 +21,13 @@ extension Topology {
             if servers[..<place].contains(server) {
                 problem("dhcpRelay lists \(server) twice", "list each server once")
             } else if !server.isRoutableUnicast {
-                problem("dhcpRelay \(server) can't be routed", "use the server's own address, not a group or link-local one")
+                problem(
+                    "dhcpRelay \(server) can't be routed", "use the server's own address, not a group or link-local one"
+                )
             } else if port.addresses.contains(where: { $0.network.contains(server) }) {
-                problem("dhcpRelay \(server) is in the port's own network", "remove it: a server there hears clients without a relay")
+                problem(
+                    "dhcpRelay \(server) is in the port's own network",
+                    "remove it: a server there hears clients without a relay")
             } else if !port.addresses.contains(where: { $0.address.family == server.family }) {
                 problem(
                     "dhcpRelay \(server) needs an \(server.family == .ipv4 ? "IPv4" : "IPv6") address of the port",
