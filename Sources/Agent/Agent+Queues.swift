@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import Netlink
-import Simulation
 import Topology
 import Wire
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import Simulation
 import Wire
 
@@ -34,8 +35,7 @@ struct MovedPortBuffer {
         strays.removeAll { stray in
             guard stray.until <= now || isHere(stray.port) else { return false }
             taken.append(stray.packet)
-            let left = (ofPort[stray.port] ?? 0) - 1
-            ofPort[stray.port] = left > 0 ? left : nil
+            ofPort.countDown(stray.port)
             return true
         }
         return taken
@@ -57,14 +57,6 @@ extension PacketThread {
         let taken = strays.take(now: now) { tag in
             epoch.fabric.port(tag).map { epoch.number(of: $0) != nil } ?? true
         }
-        for packet in taken {
-            packet.bytes.withUnsafeBytes { bytes in
-                var layout = PacketLayout()
-                let key = packet.parsed(bytes, &layout)
-                let actions = decideArrival(
-                    SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: 0), thread)
-                thread.execute(actions, on: packet)
-            }
-        }
+        for packet in taken { thread.execute(packet.parsed { decideArrival($0, thread) }, on: packet) }
     }
 }

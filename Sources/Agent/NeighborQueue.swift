@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import Simulation
+import FlowTables
 import Wire
 
 /// Neighbors that are being queried, and the packets that wait for them. If a neighbor doesn't answer, its packets are simulated again,
@@ -86,8 +86,7 @@ struct NeighborQueue {
     private mutating func remove(_ query: Query) -> [Parked] {
         guard let waiting = entries.removeValue(forKey: query) else { return [] }
         queries[query.tag] = nil
-        let left = (queriesOfPort[query.port] ?? 0) - 1
-        queriesOfPort[query.port] = left > 0 ? left : nil
+        queriesOfPort.countDown(query.port)
         count -= waiting.packets.count
         return waiting.packets
     }
@@ -119,10 +118,16 @@ struct NeighborQueue {
 
 extension OwnedPacket {
     /// Parses the frame again. Ingress port and tunnel aren't in the frame, so they are kept.
-    func parsed(_ bytes: UnsafeRawBufferPointer, _ layout: inout PacketLayout) -> FlowKey {
-        var parsed = FlowKey(parsing: bytes.bytes, layout: &layout)
-        // The first seven words hold tunnel and port, see ``FlowKey``.
-        for word in 0..<7 { parsed.words[word] = key.words[word] }
-        return parsed
+    func parsed<Result>(_ body: (borrowing UpcallPacket) -> Result) -> Result {
+        var frame = bytes
+        return frame.withUnsafeMutableBytes { bytes in
+            var layout = PacketLayout()
+            var parsed = FlowKey(parsing: UnsafeRawBufferPointer(bytes).bytes, layout: &layout)
+            // The first seven words hold tunnel and port, see ``FlowKey``.
+            for word in 0..<7 { parsed.words[word] = key.words[word] }
+            let length = layer3Length(layout, frameLength: bytes.count, offload: offload)
+            return body(
+                UpcallPacket(cookie: 0, key: parsed, layout: layout, bytes: bytes, offload: offload, length: length))
+        }
     }
 }

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import DequeModule
+import Fabric
 import FlowState
+import FlowTables
 import Gossip
 import Simulation
 import Wire
@@ -83,8 +85,7 @@ extension PacketThread {
             guard flowsMissingState[id] == decided else { continue }
             flowsMissingState[id] = nil
             guard flows.find(id) != nil else { continue }
-            thread.remove(id)
-            flows.remove(id)
+            remove(id, thread)
             left -= 1
         }
     }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
 import Netlink
-import Simulation
 import Topology
 import Wire
 

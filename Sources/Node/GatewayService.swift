@@ -3,13 +3,13 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Fabric
 import FlowState
 import Founding
 import Gateway
 import Gossip
 import Linux
 import Netlink
-import Simulation
 import Store
 import Synchronization
 import Topology
@@ -119,7 +119,7 @@ final class GatewayService: NodeService {
 
     private func start(_ plan: UplinkPlan) {
         let path = plan.path
-        let port = Simulation.Tag.port(path)
+        let port = Wire.Tag.port(path)
         do {
             let daemon = try UplinkDaemon(
                 plan, directory: context.configuration.directory.path + "/uplinks",
@@ -159,7 +159,7 @@ final class GatewayService: NodeService {
 
     // MARK: - Routes
 
-    private func report(_ changes: [(prefix: Prefix, route: UplinkRoute)], _ port: Simulation.Tag) {
+    private func report(_ changes: [(prefix: Prefix, route: UplinkRoute)], _ port: Wire.Tag) {
         for start in stride(from: 0, to: changes.count, by: Self.routesAtOnce) {
             var newEntries = NewLogEntries()
             let now = monotonicNanoseconds()
@@ -173,7 +173,7 @@ final class GatewayService: NodeService {
     }
 
     /// The routes of an uplink in the replicated state, whichever host reported them. Withdrawn routes are left out.
-    private func known(_ port: Simulation.Tag) -> [Prefix: UplinkRoute] {
+    private func known(_ port: Wire.Tag) -> [Prefix: UplinkRoute] {
         Dictionary(
             context.agent.state.allRoutes.lazy.filter { $0.key.port == port && !$0.route.gateways.isEmpty }
                 .map { ($0.key.prefix, $0.route) },
@@ -181,7 +181,7 @@ final class GatewayService: NodeService {
     }
 
     private func withdrawRoutes(of path: PortPath) {
-        let port = Simulation.Tag.port(path)
+        let port = Wire.Tag.port(path)
         let all = known(port)
         if !all.isEmpty { report(all.map { ($0.key, .withdrawn) }, port) }
     }

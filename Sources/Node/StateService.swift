@@ -3,10 +3,10 @@ import API
 import Agent
 import Consensus
 import FlowState
+import FlowTables
 import Founding
 import Gossip
 import Linux
-import Simulation
 import Store
 import Synchronization
 import TLS
@@ -276,7 +276,7 @@ final class StateService: NodeService, ReplicationSource {
 
     /// Merges rows of another node.
     func take(_ rows: [UInt8]) {
-        var news: Set<Simulation.Tag> = []
+        var news: Set<Wire.Tag> = []
         try? context.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
         if !news.isEmpty { context.agent.stateChanged(news) }
     }

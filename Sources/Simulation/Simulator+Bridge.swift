@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -15,7 +17,7 @@ extension Simulator {
         let source = key.etherSource
         if source.isGroup || source == .zero { return drop(.badSource, at: index) }
         guard let vlan = classify(port, bridge) else { return drop(.vlanNotAllowed, at: index) }
-        let place = FilterPlace(inPort: index, outPort: -1, device: bridge.tag)
+        let place = FilterContext(inPort: index, outPort: -1, device: bridge.tag)
         guard passes(bridge.inbound, place, at: index, packet) else { return }
 
         learn(source, vlan, index, port, bridge)
@@ -42,9 +44,7 @@ extension Simulator {
                     return flood(bridge, port.device, vlan, from: index, packet, to: wanted, nobody: .consumed)
                 }
             }
-            if isTracing {
-                noteDevice("bridge", fabric.bridgePaths[Int(port.device)], "\(destination) is a group: flood")
-            }
+            if isTracing { note("bridge", bridge: port.device, "\(destination) is a group: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)
         }
 
@@ -54,22 +54,14 @@ extension Simulator {
             if let tag = state.port(of: destination, vlan: vlan, bridge: bridge.tag), let known = fabric.port(tag) {
                 out = known.value
                 if isTracing {
-                    noteDevice(
-                        "bridge", fabric.bridgePaths[Int(port.device)],
-                        "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
+                    note("bridge", bridge: port.device, "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
                 }
             }
-        } else {
-            if isTracing {
-                noteDevice(
-                    "bridge", fabric.bridgePaths[Int(port.device)],
-                    "\(destination) is at port \(fabric.portPaths[Int(out)])")
-            }
+        } else if isTracing {
+            note("bridge", bridge: port.device, "\(destination) is at port \(fabric.portPaths[Int(out)])")
         }
         guard out >= 0 else {
-            if isTracing {
-                noteDevice("bridge", fabric.bridgePaths[Int(port.device)], "\(destination) is unknown: flood")
-            }
+            if isTracing { note("bridge", bridge: port.device, "\(destination) is unknown: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)
         }
         deliver(to: out, from: index, vlan, bridge, packet)
@@ -87,19 +79,18 @@ extension Simulator {
             out = carrier
         }
         guard setTag(for: fabric.ports[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
-        let way = FilterPlace(inPort: index, outPort: out, device: bridge.tag)
-        guard passes(bridge.outbound, way, at: index, packet) else { return }
+        let place = FilterContext(inPort: index, outPort: out, device: bridge.tag)
+        guard passes(bridge.outbound, place, at: index, packet) else { return }
         leave(out, from: index, packet)
     }
 
     /// The VLAN of a frame inside the bridge; `nil`: the port doesn't accept the frame.
     private mutating func classify(_ port: PortRecord, _ bridge: BridgeRecord) -> UInt16? {
-        let bits = fieldTagPresent
         guard bridge.isVLANAware else {
-            verdict.mask.bits.words[bits.word] |= bits.bits
+            verdict.mask.include(.hasVLAN)
             return 0
         }
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         let id = key.vlanTCI & 0x0fff
         // A tag with VLAN 0 holds only a priority (802.1Q section 6.9).
         let isTagged = key.hasVLAN && id != 0
@@ -113,7 +104,7 @@ extension Simulator {
         case .access: return isTagged ? nil : port.vlan
         case .trunk:
             if !isTagged { return port.vlan == PortRecord.noVLAN ? nil : port.vlan }
-            return fabric.trunkCarries(port, id) ? id : nil
+            return fabric.tables.carries(port, id) ? id : nil
         }
     }
 
@@ -125,8 +116,6 @@ extension Simulator {
         return key.innerVLANTPID == 0
     }
 
-    private var fieldTagPresent: (word: Int, bits: UInt64) { (8, UInt64(0x1000) << 48) }
-
     /// Gives the frame the tag with which a port sends a VLAN. False: the port isn't in the VLAN.
     mutating func setTag(for port: PortRecord, _ vlan: UInt16) -> Bool {
         guard fabric.bridges[Int(port.device)].isVLANAware else { return true }
@@ -135,7 +124,7 @@ extension Simulator {
             guard port.vlan == vlan else { return false }
             setTag(0)
         case .trunk:
-            guard fabric.trunkCarries(port, vlan) else { return false }
+            guard fabric.tables.carries(port, vlan) else { return false }
             let isNative = port.vlan == vlan
             if isNative, key.hasVLAN {
                 // Without its outer tag, the frame would get into the VLAN of the inner one.
@@ -192,10 +181,7 @@ extension Simulator {
             if port.isInSegment, let other = fabric.port(known)?.value, shareSegment(other, index) { return }
         }
         verdict.learned.append(.mac(source, vlan: vlan, bridge: bridge.tag, port: port.tag))
-        if isTracing {
-            noteDevice(
-                "bridge", fabric.bridgePaths[Int(port.device)], "learned \(source) at \(fabric.portPaths[Int(index)])")
-        }
+        if isTracing { note("bridge", bridge: port.device, "learned \(source) at \(fabric.portPaths[Int(index)])") }
     }
 
     /// Sends the frame to every other port in the VLAN: ports on this host, linked bridges, and each other host with ports of
@@ -215,6 +201,7 @@ extension Simulator {
         let savedWritten = written
         let savedHeader = headerIndex
         let before = verdict.outputs.count
+        var isRelayed = false
         // Each copy has its own path and its own count of entered ports. `portsEnteredByAll` limits the work for all.
         let entered = portsEntered
         let through = traversedCount
@@ -223,10 +210,12 @@ extension Simulator {
             if out == ingress { continue }
             let port = fabric.ports[Int(out)]
             // Floods don't reach routers: requests for their addresses were answered before. Routers only learn that a neighbor
-            // has moved.
+            // has moved, and relay DHCP.
             if port.attachment == .peer, fabric.ports[Int(port.peer)].isRouter {
                 // Frames with more tags aren't meant for routers, and weren't checked for spoofed addresses.
-                if wanted == nil, isBare(bridge), !bridge.isVLANAware || port.vlan == vlan { overhear(port.peer) }
+                guard wanted == nil, isBare(bridge), !bridge.isVLANAware || port.vlan == vlan else { continue }
+                overhear(port.peer)
+                if fabric.ports[Int(port.peer)].relaysDHCP, relayBroadcast(at: port.peer, packet) { isRelayed = true }
                 continue
             }
             if let wanted, port.attachment != .peer,
@@ -236,7 +225,7 @@ extension Simulator {
             }
             if port.isInSegment, shareSegment(out, ingress) || !carries(out, port) { continue }
             guard setTag(for: port, vlan) else { continue }
-            let place = FilterPlace(inPort: ingress, outPort: out, device: bridge.tag)
+            let place = FilterContext(inPort: ingress, outPort: out, device: bridge.tag)
             if passes(bridge.outbound, place, at: out, packet) { leave(out, from: ingress, packet) }
             (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
             portsEntered = entered
@@ -262,7 +251,7 @@ extension Simulator {
             }
             (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
         }
-        if verdict.outputs.count == before { drop(nobody, at: ingress) }
+        if verdict.outputs.count == before, !isRelayed { drop(nobody, at: ingress) }
         isFlooding = wasFlooding
     }
 
@@ -273,8 +262,8 @@ extension Simulator {
         depend(on: record.tag)
         guard record.isReachable else { return }
         if isTracing {
-            noteDevice(
-                "flood", fabric.bridgePaths[Int(device)],
+            note(
+                "flood", bridge: device,
                 "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
         }
         emit(.remote(HostIndex(host), key: bridge.floodKey))

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Wire
 
 /// Sends replies by the next hop that their request came from, if several routes of equal cost lead back. Firewalls and
@@ -12,7 +14,7 @@ extension Simulator {
     mutating func noteNextHop(_ port: Int32, root: Int32, _ router: RouterRecord) {
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
-        let routes = match.routes
+        let routes = fabric.routing.indices(of: match)
         let bits = rounded(match.bits, source.family.width)
         verdict.mask.includeSource(prefix: bits)
         depend(

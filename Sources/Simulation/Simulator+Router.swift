@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -9,7 +11,7 @@ extension Simulator {
         let router = fabric.routers[Int(port.device)]
         depend(on: router.tag)
         verdict.mask.include(.etherDestination)
-        verdict.mask.bits.words[8] |= UInt64(0x1fff) << 48
+        verdict.mask.include(.vlan)
         if key.hasVLAN {
             if key.vlanTCI & 0x0fff != 0 { return drop(.vlanNotAllowed, at: index) }
             setTag(0)
@@ -23,6 +25,7 @@ extension Simulator {
             if !isGroup { prohibit(at: index, packet) }
             return
         }
+        if isGroup, port.relaysDHCP, relayBroadcast(at: index, packet) { return }
         switch key.etherType {
         case EtherType.arp: routerARP(index, port)
         case EtherType.ipv4: routeIPv4(index, port, router, isGroup, packet)
@@ -94,11 +97,11 @@ extension Simulator {
         }
         if destination.high >> 48 == 0 { verdict.mask.includeDestination(prefix: 128) }
         let isLinkLocal = top >> 6 == 0xfe80 >> 6 || destination.high >> 54 == 0xfe80 >> 6
-        if isLinkLocal, !owns(port, destination) {
+        if isLinkLocal, !fabric.tables.owns(port, destination) {
             verdict.mask.includeDestination(prefix: 128)
             return drop(.linkLocal, at: index)
         }
-        if owns(port, destination), routerND(index, port) { return }
+        if fabric.tables.owns(port, destination), routerND(index, port) { return }
         route(destination, root: router.root6, index, port, router, packet)
     }
 
@@ -115,7 +118,7 @@ extension Simulator {
         _ destination: IPAddress, root: Int32, _ index: Int32, _ port: PortRecord, _ router: RouterRecord,
         _ packet: borrowing SimulatedPacket
     ) {
-        let place = FilterPlace(inPort: index, outPort: -1, device: router.tag)
+        let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
         translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }
         let destination = router.translation < 0 ? destination : key.ipDestination
@@ -144,24 +147,25 @@ extension Simulator {
             chosen = choose(staticMatch, learned, destination, root: root, router)
         }
         guard let (record, prefixLength) = chosen else {
-            if isTracing { noteDevice("router", fabric.routerPaths[Int(port.device)], "no route to \(destination)") }
+            if isTracing { note("router", router: port.device, "no route to \(destination)") }
             drop(.noRoute, at: index)
             return unreachable(v4Code: 0, v6Code: 0, at: index, packet)
         }
         switch record.action {
-        case .local: deliverToRouter(index, destination, packet)
+        case .local:
+            if !relayUnicast(to: record.port, from: index, packet) { deliverToRouter(index, destination, packet) }
         case .broadcast: drop(.directedBroadcast, at: index)
         case .blackhole:
             if isTracing {
-                noteDevice(
-                    "router", fabric.routerPaths[Int(port.device)],
+                note(
+                    "router", router: port.device,
                     "\(destination) -> \(Prefix(destination, length: prefixLength)) blackhole")
             }
             drop(.blackhole, at: index)
         case .reject:
             if isTracing {
-                noteDevice(
-                    "router", fabric.routerPaths[Int(port.device)],
+                note(
+                    "router", router: port.device,
                     "\(destination) -> \(Prefix(destination, length: prefixLength)) reject")
             }
             drop(.rejected, at: index)
@@ -170,32 +174,37 @@ extension Simulator {
         }
     }
 
-    /// Sends a packet of the router itself by its routes. False: no route leads to the destination.
-    mutating func originate(_ index: Int32, _ packet: borrowing SimulatedPacket) -> Bool {
-        let port = fabric.ports[Int(index)]
+    /// Sends a packet of the router itself by its routes. If that fails, a reply goes back to the MAC that its request came from.
+    /// Packets that reply to none have no destination MAC yet.
+    mutating func originate(_ index: Int32, _ packet: borrowing SimulatedPacket) {
         let destination = key.ipDestination
-        guard port.isRouter, destination.v6?.isLinkLocal != true else { return false }
+        let isReply = key.etherDestination != .zero
+        var next: (port: Int32, address: IPAddress)?
+        if destination.v6?.isLinkLocal == true {
+            if !isReply { next = (index, destination) }
+        } else if let route = ownRoute(to: destination, from: index) {
+            next = (route.port, route.gateway.isUnspecified ? destination : route.gateway)
+        }
+        if let next, let mac = resolve(next.address, behind: next.port) {
+            setMACs(from: next.port, to: mac)
+            return leave(next.port, from: -1, packet)
+        }
+        if verdict.wait != nil { return }
+        guard isReply else { return drop(next == nil ? .noRoute : .neighborUnreachable, at: index) }
+        leave(index, from: -1, packet)
+    }
+
+    /// The route by which a port's router sends packets of its own.
+    mutating func ownRoute(to destination: IPAddress, from index: Int32) -> RouteRecord? {
+        let port = fabric.ports[Int(index)]
+        guard port.isRouter else { return nil }
         let router = fabric.routers[Int(port.device)]
-        let isV6 = destination.family == .ipv6
         skippedRoutes = 0
-        let root = isV6 ? router.root6 : router.root4
+        let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
         let learned = LearnedLookup(fabric, router, destination)
-        guard let (route, _) = choose(staticMatch, learned, destination, root: root, router), route.action == .forward
-        else {
-            return false
-        }
-        let isDirect = route.gateway.high | route.gateway.low == 0
-        guard let mac = resolve(isDirect ? destination : route.gateway, behind: route.port) else {
-            return verdict.wait != nil
-        }
-        key.etherSource = fabric.ports[Int(route.port)].mac
-        key.etherDestination = mac
-        written.include(.etherSource)
-        written.include(.etherDestination)
-        headerChanged()
-        leave(route.port, from: -1, packet)
-        return true
+        let route = choose(staticMatch, learned, destination, root: root, router)?.route
+        return route?.action == .forward ? route : nil
     }
 
     private mutating func forward(
@@ -212,14 +221,14 @@ extension Simulator {
         let isDirect = route.gateway.high | route.gateway.low == 0
         let next = isDirect ? destination : route.gateway
         if isTracing {
-            noteDevice(
-                "router", fabric.routerPaths[Int(port.device)],
+            note(
+                "router", router: port.device,
                 "\(destination) -> \(Prefix(destination, length: prefixLength)) "
                     + (isDirect ? "connected" : "via \(route.gateway)")
                     + ", port \(fabric.portPaths[Int(route.port)]), ttl \(ttl) -> \(ttl - 1)")
         }
         let router = fabric.routers[Int(port.device)]
-        let place = FilterPlace(inPort: index, outPort: route.port, device: router.tag)
+        let place = FilterContext(inPort: index, outPort: route.port, device: router.tag)
         guard isCheck(from: port) || passes(router.outbound, place, at: index, packet) else { return }
         if router.translation >= 0 {
             guard translateSource(place, toward: next, packet) else { return }
@@ -231,36 +240,41 @@ extension Simulator {
             // Host unreachable for the destination itself, network unreachable for a gateway (RFC 1812 section 5.2.7.1).
             return unreachable(v4Code: isDirect ? 1 : 0, v6Code: 3, at: index, packet)
         }
-        let out = fabric.ports[Int(route.port)]
         lastRouterPort = index
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
-        key.etherSource = out.mac
+        setMACs(from: route.port, to: mac)
+        leave(route.port, from: index, packet)
+    }
+
+    /// Addresses the frame from a router's port to its next hop.
+    @inline(__always)
+    private mutating func setMACs(from port: Int32, to mac: MACAddress) {
+        key.etherSource = fabric.ports[Int(port)].mac
         key.etherDestination = mac
         written.include(.etherSource)
         written.include(.etherDestination)
         headerChanged()
-        leave(route.port, from: index, packet)
     }
 
     /// The route for the packet and the length of its prefix. The longest prefix with a usable route wins. If a static and a
     /// learned prefix are equal, the static one does.
     private mutating func choose(
-        _ staticMatch: RoutingTable.Match, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
+        _ staticMatch: TrieMatch, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
         _ router: RouterRecord
     ) -> (route: RouteRecord, length: Int)? {
         var (staticMatch, learned) = (staticMatch, learned)
         while true {
-            let staticLength = staticMatch.routes.isEmpty ? -1 : staticMatch.prefixLength
+            let staticLength = staticMatch.length
             // If no route accepts this source, or no host answers, the next shorter prefix is tried.
             if let (routes, match) = learned.map({ ($0.routes, $0.match) }), match.length > staticLength {
                 if let route = choose(routes.nextHops(match), router) { return (route, match.length) }
                 learned?.match = routes.lookup(destination, shorterThan: match.length)
             } else {
                 if staticLength < 0 { return nil }
-                let chosen = choose(staticMatch.routes, destination.family.width)
+                let chosen = choose(fabric.routing.indices(of: staticMatch), destination.family.width)
                 if chosen >= 0 { return (fabric.routing.routes[chosen], staticLength) }
-                staticMatch = fabric.routing.lookupShorter(destination, root: root, than: staticLength)
+                staticMatch = fabric.routing.lookup(destination, root: root, shorterThan: staticLength)
             }
         }
     }

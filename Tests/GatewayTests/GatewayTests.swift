@@ -2,7 +2,6 @@
 import Fields
 import Foundation
 import Manifest
-import Simulation
 import TestSupport
 import Testing
 import Topology

@@ -1,5 +1,5 @@
-import Manifest
 // SPDX-License-Identifier: Apache-2.0
+import Manifest
 import TestSupport
 import Testing
 import Topology

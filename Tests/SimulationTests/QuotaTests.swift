@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import Fabric
+import FlowTables
 import TestSupport
 import Testing
 import Topology
@@ -9,8 +10,8 @@ import Wire
     private final class Table {
         private var table = ConnectionTable(seed: 3, limit: 64)
         private var next: UInt32 = 1
-        init(_ standard: ConnectionBounds, _ byTenant: [Simulation.Tag: ConnectionBounds] = [:]) {
-            table.setBounds(standard, byTenant: byTenant)
+        init(_ standard: ConnectionBounds, _ byTenant: [Wire.Tag: ConnectionBounds] = [:]) {
+            table.records.setBounds(standard, byTenant: byTenant)
         }
         /// Begins connections at a port of a tenant until one is refused; how many there were.
         func fill(_ tenant: String, _ port: UInt64, upTo most: Int) -> Int {
@@ -20,15 +21,15 @@ import Wire
                     source: IPAddress(IPv4Address(bits: next)), destination: IPAddress(IPv4Address(bits: 1)),
                     sourcePort: 1,
                     destinationPort: 2, ipProtocol: 17)
-                let owner = ConnectionOwner(port: Simulation.Tag(bits: port), tenant: .tenant(tenant))
-                if table.note(tuple, zone: Simulation.Tag(bits: 1), owner: owner, now: 1) == .refused { return count }
+                let owner = ConnectionOwner(port: Wire.Tag(bits: port), tenant: .tenant(tenant))
+                if table.note(tuple, zone: Wire.Tag(bits: 1), owner: owner, now: 1) == .refused { return count }
             }
             return most
         }
         func expireAll() { while !table.expire(now: 1_000_000_000_000, looking: 100).isEmpty {} }
         var count: Int { table.count }
-        func counts(_ tenant: String) -> Int { table.countsByTenant.counts[.tenant(tenant)] ?? 0 }
-        func refused(_ tenant: String) -> UInt64 { table.countsByTenant.refused[.tenant(tenant)] ?? 0 }
+        func counts(_ tenant: String) -> Int { table.records.countsByTenant.counts[.tenant(tenant)] ?? 0 }
+        func refused(_ tenant: String) -> UInt64 { table.records.countsByTenant.refused[.tenant(tenant)] ?? 0 }
     }
 
     @Test func `a port and a tenant have what they may have and no more, and what ends is given back`() {
@@ -61,8 +62,8 @@ import Wire
         var settings = TenantSettings(name: "t")
         settings.lifetimes = [.udp: 5, .unanswered: 2]
         var table = ConnectionTable(seed: 1, limit: 10)
-        let (own, other) = (Simulation.Tag(bits: 1), Simulation.Tag(bits: 2))
-        table.lifetimesByZone = [own: ConnectionLifetimes(settings)]
+        let (own, other) = (Wire.Tag(bits: 1), Wire.Tag(bits: 2))
+        table.records.lifetimesByZone = [own: ConnectionLifetimes(settings)]
         let tuple = ConnectionTuple(
             source: IPAddress(IPv4Address(bits: 7)), destination: IPAddress(IPv4Address(bits: 1)), sourcePort: 1,
             destinationPort: 2, ipProtocol: 17)

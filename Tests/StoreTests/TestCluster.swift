@@ -1,3 +1,4 @@
+// SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Foundation
 import Glibc
@@ -5,7 +6,6 @@ import NIOCore
 import Store
 import Synchronization
 import TLS
-// SPDX-License-Identifier: Apache-2.0
 import TestSupport
 import Testing
 import Topology

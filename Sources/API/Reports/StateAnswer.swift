@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import FlowState
+import FlowTables
 import Linux
 import Simulation
 import Topology
@@ -113,7 +114,7 @@ extension StateAnswer {
 
     init(_ agent: Agent, matching text: String?) {
         let topology = agent.topology
-        var zones: [Simulation.Tag: String] = [:]
+        var zones: [Wire.Tag: String] = [:]
         for path in topology.bridges.keys { zones[.bridge(path)] = path.description }
         for path in topology.routers.keys { zones[.router(path)] = path.description }
         let now = monotonicNanoseconds()
@@ -154,7 +155,7 @@ extension StateAnswer {
         }
         self.ports = pools.sorted { ($0.router, $0.address) < ($1.router, $1.address) }
         let ports = Dictionary(
-            topology.ports.keys.map { (Simulation.Tag.port($0), $0.description) },
+            topology.ports.keys.map { (Wire.Tag.port($0), $0.description) },
             uniquingKeysWith: { first, _ in first })
         let given = agent.state.givenAddresses.filter { $0.lease.seconds > 1 }
             .sorted { ($0.bridge.bits, $0.address) < ($1.bridge.bits, $1.address) }
@@ -181,7 +182,7 @@ extension StateAnswer {
             .prefix(Self.mostRows).map(\.self)
         let (own, translated) = agent.state.countsByTenant
         self.tenants = topology.tenants.compactMap { name in
-            let tag = Simulation.Tag.tenant(name)
+            let tag = Wire.Tag.tenant(name)
             let tenant = Tenant(
                 name: name, connections: own.counts[tag] ?? 0, connectionsRefused: own.refused[tag] ?? 0,
                 translations: translated.counts[tag] ?? 0, translationsRefused: translated.refused[tag] ?? 0)

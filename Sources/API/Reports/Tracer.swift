@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Datapath
+import Fabric
 import Simulation
 import TLS
 import Topology

@@ -3,7 +3,9 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Fabric
 import FlowState
+import FlowTables
 import Founding
 import Gossip
 import Linux
@@ -129,7 +131,7 @@ extension NodeReports {
         var counts: [MetricsText.Sample] = []
         var refused: [MetricsText.Sample] = []
         for name in topology.tenants {
-            let tag = Simulation.Tag.tenant(name)
+            let tag = Wire.Tag.tenant(name)
             for (kind, known) in [("connection", own), ("translation", translated)] {
                 counts.append(.init(known.counts[tag] ?? 0, ("tenant", name), ("kind", kind)))
                 refused.append(.init(known.refused[tag] ?? 0, ("tenant", name), ("kind", kind)))

@@ -1,9 +1,9 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
-// SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Fields
 import FlowState
-import Simulation
 import Store
 import Topology
 import Wire

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -56,7 +58,7 @@ extension Simulator {
         depend(on: .group(group, vlan: vlan, bridge: bridge.tag))
         let routers = routerPorts(group.family, vlan, bridge)
         if members.isEmpty, floodsUnknown(device) {
-            if isTracing { noteDevice("bridge", fabric.bridgePaths[Int(device)], "nobody joined \(group): flooded") }
+            if isTracing { note("bridge", bridge: device, "nobody joined \(group): flooded") }
             return .all
         }
         var wanted = Set(routers)
@@ -73,15 +75,13 @@ extension Simulator {
         }
         if isTracing {
             let names = wanted.sorted().map { fabric.portPaths[Int($0)].description }.joined(separator: ", ")
-            noteDevice(
-                "bridge", fabric.bridgePaths[Int(device)],
-                names.isEmpty ? "nobody joined \(group)" : "\(group) is joined at \(names)")
+            note("bridge", bridge: device, names.isEmpty ? "nobody joined \(group)" : "\(group) is joined at \(names)")
         }
         return .ports(wanted.sorted())
     }
 
     private mutating func floodsUnknown(_ device: Int32) -> Bool {
-        fabric.tables.bridgeServices[device]?.multicast?.floodsUnknown ?? false
+        fabric.tables.responders[device]?.multicast?.floodsUnknown ?? false
     }
 
     private mutating func routerPorts(_ family: AddressFamily, _ vlan: UInt16, _ bridge: BridgeRecord) -> [Int32] {
@@ -179,7 +179,7 @@ extension Simulator {
         }
         if isTracing { note("igmp", Int(index), "\(record.group): \(record.change.words)") }
         // Query the port: other members behind it report that they stay (RFC 3376 section 6.6.3).
-        if isLeft, let services = fabric.tables.bridgeServices[port.device], services.multicast?.asks == true,
+        if isLeft, let services = fabric.tables.responders[port.device], services.multicast?.asks == true,
             let querier = services.querier
         {
             let query = querier.query(record.group.family, group: record.group, vlan: vlan, at: port, after: 0)

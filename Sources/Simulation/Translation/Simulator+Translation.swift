@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -39,7 +41,7 @@ extension Simulator {
     // MARK: - As packets come
 
     /// Translates the destination. Returns false if the packet ends here.
-    mutating func translateDestination(_ place: FilterPlace, _ packet: borrowing SimulatedPacket) -> Bool {
+    mutating func translateDestination(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
         translating = TranslationProgress(view: translating.view)
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
@@ -115,7 +117,7 @@ extension Simulator {
     /// Notes a connection to the own address of a machine that other connections are redirected to. The machine's answers to both
     /// look alike, so both need a record. Returns false if the packet ends here.
     private mutating func noteDirect(
-        _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, _ packet: borrowing SimulatedPacket
+        _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard asksFloating(view, place) || asksTarget(view) else { return true }
         guard lookUp(place, packet) else { return false }
@@ -137,14 +139,14 @@ extension Simulator {
 
     /// Whether the packet goes to the own address of a machine with a floating one, and comes from where the floating one is used.
     /// The machine's answers have to keep its own address. All else that it sends there gets the floating one, without state.
-    private mutating func asksFloating(_ view: UnsafePointer<TranslationView>, _ place: FilterPlace) -> Bool {
+    private mutating func asksFloating(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
         guard view.pointee.floatingCount > 0, hasPorts || isICMP else { return false }
         let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipDestination)
         verdict.mask.includeDestination(prefix: isInternal ? 128 : rounded(bits, key.ipDestination.family.width))
         return isInternal && view.pointee.floating(of: key.ipDestination, port: place.inPort) != nil
     }
 
-    private mutating func redirect(to target: TargetRecord, _ place: FilterPlace) -> Bool {
+    private mutating func redirect(to target: TargetRecord, _ place: FilterContext) -> Bool {
         // Choose by the client's address, so that all its connections reach the same target.
         let hash = mix(key.ipSource.high ^ 0x5e1f, key.ipSource.low)
         let address = target.address(Int(truncatingIfNeeded: hash >> 33) % target.count)
@@ -161,7 +163,7 @@ extension Simulator {
 
     /// Translates the destination of a new connection.
     mutating func redirect(
-        to address: IPAddress, port: UInt16?, isFloating: Bool, _ why: @autoclosure () -> String, _ place: FilterPlace
+        to address: IPAddress, port: UInt16?, isFloating: Bool, _ why: @autoclosure () -> String, _ place: FilterContext
     ) -> Bool {
         guard mayBegin, translating.tuple != nil else { return refuse(.noTranslation, place) }
         if isTracing {
@@ -176,7 +178,7 @@ extension Simulator {
     }
 
     /// Gives the packet the destination that its connection has.
-    mutating func apply(_ match: TranslationMatch, _ place: FilterPlace) -> Bool {
+    mutating func apply(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
         switch match.side {
         case .original:
             setDestination(match.reply.source, port: match.reply.sourcePort)
@@ -188,156 +190,6 @@ extension Simulator {
             noteTranslation("\(text) \(match.original), translated to \(match.reply.reversed)", place)
         }
         use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
-        return true
-    }
-
-    // MARK: - As packets leave
-
-    /// Translates the source once the egress port is known. Returns false if the packet ends here.
-    mutating func translateSource(
-        _ place: FilterPlace, toward next: IPAddress, _ packet: borrowing SimulatedPacket
-    ) -> Bool {
-        guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
-        if isICMP, key.ipFragment != FragmentKind.later,
-            Self.isError(UInt8(truncatingIfNeeded: key.sourcePort), key.etherType == EtherType.ipv6)
-        {
-            finishError(view, place)
-            return true
-        }
-        if translating.isStatic { return true }
-        if let match = translating.match { return finish(match, place) }
-        let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipSource)
-        verdict.mask.includeSource(prefix: rounded(bits, key.ipSource.family.width))
-        if isInternal {
-            verdict.mask.includeSource(prefix: 128)
-            if !translating.isRedirected || translating.isDirect,
-                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort)
-            {
-                depend(on: .direct(key.ipSource, zone: place.device))
-                if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
-                    guard lookUp(place, packet, isLate: true) else { return false }
-                    if let match = translating.match { return finish(match, place) }
-                }
-                if isTracing {
-                    noteTranslation("source \(key.ipSource) becomes \(floating.address), its floating address", place)
-                }
-                setSource(floating.address, port: nil)
-                return true
-            }
-            if !translating.isRedirected, !translating.isLookedUp {
-                guard lookUp(place, packet, isLate: true) else { return false }
-                if let match = translating.match { return finish(match, place) }
-            }
-        }
-        // Health checks have the router's own address in the member's network, so members need no route to the checker.
-        let isCheck = fabric.ports[Int(place.inPort)].isMonitor
-        let target: TargetRecord?
-        if isCheck {
-            target = nil
-        } else if case .translate(let index) = run(view.pointee.sourceChain, place, 0) {
-            target = view.pointee.targets[Int(index)]
-        } else {
-            target = nil
-        }
-        if target == nil, !translating.isRedirected, !isCheck { return true }
-        guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
-        if !translating.isLookedUp {
-            guard lookUp(place, packet, isLate: true) else { return false }
-            if let match = translating.match { return finish(match, place) }
-        }
-        return begin(target, view, place, toward: next)
-    }
-
-    /// Translates the source of a new connection if necessary, and proposes the connection.
-    private mutating func begin(
-        _ target: TargetRecord?, _ view: UnsafePointer<TranslationView>, _ place: FilterPlace, toward next: IPAddress
-    ) -> Bool {
-        guard var tuple = translating.tuple else { return refuse(.notTranslatable, place) }
-        guard mayBegin else { return refuse(.noTranslation, place) }
-        let original = tuple
-        tuple.destination = key.ipDestination
-        if hasPorts { tuple.destinationPort = key.destinationPort }
-        let request: SourceRequest?
-        if translating.isFloating, let floating = view.pointee.floating(of: key.ipSource, port: nil),
-            place.inPort == place.outPort || target == nil
-        {
-            // An inside client with a floating address of its own appears under that address.
-            return propose(original, tuple, source: floating.address, port: nil, "its floating address", place)
-        } else if let target {
-            request = sourceRequest(target, tuple, place, toward: next)
-            if request == nil { return refuse(.notTranslatable, place) }
-        } else if place.inPort == place.outPort && !translating.isDirect || fabric.ports[Int(place.inPort)].isMonitor {
-            // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
-            if let port = neighborPort(view, place, tuple, of: original, toward: next) {
-                return propose(
-                    original, tuple, source: tuple.source, port: port, "as client and server are neighbors", place)
-            }
-            request = masquerade(tuple, .translation, place, toward: next)
-        } else {
-            request = nil
-        }
-        guard let request else {
-            // The client may use this port for the same server already, by another of the server's addresses.
-            guard let port = state.sourcePort(keeping: tuple, of: original, zone: place.device) else {
-                return refuse(.portsExhausted, place)
-            }
-            let isSame = port == tuple.sourcePort
-            return propose(
-                original, tuple, source: isSame ? nil : tuple.source, port: port, "as its own port is taken", place)
-        }
-        // Connections without ports or an identifier couldn't be told apart.
-        guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
-        switch state.source(for: request) {
-        case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new", place)
-        case .pending, .exhausted: return refuse(.portsExhausted, place)
-        }
-    }
-
-    private mutating func sourceRequest(
-        _ target: TargetRecord, _ tuple: ConnectionTuple, _ place: FilterPlace, toward next: IPAddress
-    ) -> SourceRequest? {
-        if target.kind == .masquerade { return masquerade(tuple, target.ports, place, toward: next) }
-        guard target.first.family == tuple.source.family else { return nil }
-        return SourceRequest(
-            zone: place.device, tuple: tuple, first: target.first, count: target.count, ports: target.ports)
-    }
-
-    private mutating func masquerade(
-        _ tuple: ConnectionTuple, _ ports: PortRange, _ place: FilterPlace, toward next: IPAddress
-    ) -> SourceRequest? {
-        let port = fabric.ports[Int(place.outPort)]
-        let own = fabric.addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]
-        guard
-            let address = own.first(where: { $0.network.contains(next) })
-                ?? own.first(where: { $0.address.family == tuple.source.family })
-        else { return nil }
-        return SourceRequest(zone: place.device, tuple: tuple, first: address.address, count: 1, ports: ports)
-    }
-
-    private mutating func propose(
-        _ original: ConnectionTuple, _ tuple: ConnectionTuple, source: IPAddress?, port: UInt16?, _ why: String,
-        _ place: FilterPlace
-    ) -> Bool {
-        var reply = tuple.reversed
-        if let source {
-            reply.destination = source
-            if let port { reply.destinationPort = port }
-            if isTracing {
-                noteTranslation(
-                    "source \(name(tuple.source, tuple.sourcePort)) becomes \(name(source, port)), \(why)", place)
-            }
-            setSource(source, port: port)
-        }
-        use(original, reply, isNew: true, isReturn: false, place)
-        return true
-    }
-
-    /// Gives the packet the source that its connection has.
-    private mutating func finish(_ match: TranslationMatch, _ place: FilterPlace) -> Bool {
-        switch match.side {
-        case .original: setSource(match.reply.destination, port: match.reply.destinationPort)
-        case .reply: setSource(match.original.destination, port: match.original.destinationPort)
-        }
         return true
     }
 
@@ -369,7 +221,7 @@ extension Simulator {
     ///
     /// - Parameter isLate: whether only the source is left to translate. A connection that redirects the packet then doesn't count.
     mutating func lookUp(
-        _ place: FilterPlace, _ packet: borrowing SimulatedPacket, isLate: Bool = false
+        _ place: FilterContext, _ packet: borrowing SimulatedPacket, isLate: Bool = false
     ) -> Bool {
         if translating.isLookedUp { return true }
         translating.isLookedUp = true
@@ -437,8 +289,8 @@ extension Simulator {
         return form
     }
 
-    private mutating func use(
-        _ original: ConnectionTuple, _ reply: ConnectionTuple, isNew: Bool, isReturn: Bool, _ place: FilterPlace
+    mutating func use(
+        _ original: ConnectionTuple, _ reply: ConnectionTuple, isNew: Bool, isReturn: Bool, _ place: FilterContext
     ) {
         var use = TranslationUse(
             zone: place.device, original: original, reply: reply, isNew: isNew, isReturn: isReturn)
@@ -450,16 +302,9 @@ extension Simulator {
         verdict.translations.append(use)
     }
 
-    mutating func refuse(_ reason: DropReason, _ place: FilterPlace) -> Bool {
+    mutating func refuse(_ reason: DropReason, _ place: FilterContext) -> Bool {
         verdict.isCacheable = false
         drop(reason, at: place.inPort)
         return false
     }
-
-}
-
-/// Form of ICMP queries in translators' tuples.
-package enum TranslationForm {
-    /// Marks an ICMP query's type in the place of a port.
-    static let query: UInt16 = 0x8000
 }

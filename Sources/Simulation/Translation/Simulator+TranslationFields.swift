@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fabric
 import Topology
 import Wire
 
@@ -54,8 +55,8 @@ extension Simulator {
         verdict.edit = edit
     }
 
-    mutating func noteTranslation(_ text: String, _ place: FilterPlace) {
-        noteDevice("nat", fabric.routerPaths[Int(fabric.ports[Int(place.inPort)].device)], text)
+    mutating func noteTranslation(_ text: String, _ place: FilterContext) {
+        note("nat", router: fabric.ports[Int(place.inPort)].device, text)
     }
 
     mutating func name(_ address: IPAddress, _ port: UInt16?) -> String {

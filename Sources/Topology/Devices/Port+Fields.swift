@@ -71,6 +71,8 @@ extension Port: ObjectType {
             },
         Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").only(if: \.isOfRouter).changed(
             by: .operators),
+        Field("dhcpRelay", \.dhcpRelay, .list(.address), "Routers: DHCP servers that requests are relayed to")
+            .only(if: \.isOfRouter).since(4),
         Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`")
             .changed(by: .operators).only(in: .api).since(
                 4),

@@ -28,7 +28,13 @@ package struct TopologyObject: Sendable, Equatable {
     package var key: ObjectKey { content.key }
     package var kind: ObjectKind { type(of: content).kind }
 
-    package func `as`<T: ObjectType>(_: T.Type = T.self) -> T? { type(of: content) == T.self ? content as? T : nil }
+    package func `as`<T: ObjectType>(_: T.Type = T.self) -> T? {
+        // Cheaper than a dynamic cast, and each change of an object needs several.
+        func open<Content: ObjectType>(_ content: Content) -> T? {
+            Content.self == T.self ? unsafeBitCast(content, to: T.self) : nil
+        }
+        return open(content)
+    }
 
     /// The fields as manifests or the API have them.
     package func value(_ style: Style) -> Value {

@@ -1,3 +1,4 @@
+// SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Consensus
 import Glibc
@@ -6,7 +7,6 @@ import NIOCore
 import Store
 import Synchronization
 import TLS
-// SPDX-License-Identifier: Apache-2.0
 import TestSupport
 import Topology
 import Wire

@@ -181,6 +181,7 @@ tenants:
       core:
         ports:
           up: { address: [10.5.0.1/24, "fd05::1/64"], inbound: actions, outbound: actions, groups: edge }
+          relay: { address: 10.4.0.1/24, dhcpRelay: [10.5.0.67] }
         routes:
           - { to: default, via: 10.5.0.2 }
           - { to: "::/0", via: "fe80::1", port: up, weight: 5 }

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+extension Fabric {
+    /// The MAC that a frame shows for a port's machine, if the cluster hasn't stored this MAC yet.
+    ///
+    /// The first frame counts. Later, another MAC counts if it claims one of the port's addresses. Security groups bind the
+    /// machine to its first MAC.
+    package func newMAC(in key: FlowKey, at port: PortIndex) -> MACAddress? {
+        let record = ports[Int(port.value)]
+        guard record.macSource != .configured else { return nil }
+        let source = key.etherSource
+        guard !source.isGroup, source != .zero, !key.hasVLAN else { return nil }
+        if record.macSource == .awaited {
+            // The machine may also send from its allowed MACs. These don't identify it.
+            let isAllowed = (0..<Int(record.allowedCount)).contains {
+                tables.allowed[Int(record.allowedStart) + $0].mac == source
+            }
+            return isAllowed ? nil : source
+        }
+        guard source != record.mac, record.sentChain < 0 else { return nil }
+        let claimed: IPAddress
+        if key.etherType == EtherType.arp, key.arpSource == source {
+            claimed = key.ipSource
+        } else if key.arpTarget == source, let target = key.advertisedNeighbor {
+            claimed = IPAddress(target)
+        } else {
+            return nil
+        }
+        return tables.owns(record, claimed) ? source : nil
+    }
+}
+
+extension FlowKey {
+    /// The target of a neighbor advertisement (RFC 4861 section 4.4); `nil`: the packet is another one.
+    package var advertisedNeighbor: IPv6Address? {
+        guard etherType == EtherType.ipv6, ipProtocol == IPProtocol.icmpv6, ipFragment == FragmentKind.none,
+            sourcePort == UInt16(ICMPv6.neighborAdvertisement)
+        else { return nil }
+        return ndTarget
+    }
+}
