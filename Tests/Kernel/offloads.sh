@@ -4,7 +4,7 @@
 #   offloads.sh kernel|userspace
 set -u
 cd "$(dirname "$0")" && . ./lib.sh
-need socat
+need socat ethtool
 hypervisor h1; hypervisor h2; cable h1 h2
 machine a h1 va 0e:00:00:00:00:0a 1458 10.0.1.11/24
 machine b h2 vb 0e:00:00:00:00:0b 1458 10.0.1.12/24
@@ -21,7 +21,9 @@ carries() {
     at a timeout 20 socat -u "$WORK/sent" "$1:$2:9000,retry=50,interval=0.1" && wait $! && cmp "$WORK/sent" "$WORK/got.$1"
 }
 at b sysctl -qw net.sctp.cookie_hmac_alg=none      # The guest loads no modules for hashes.
-check "SCTP carries a file" carries SCTP 10.0.1.12 60K     # With more, the receiver drops chunks for lack of buffers.
+# Packet sockets drop SCTP that is left to be cut. docs/underlay.md tells users to do this.
+[ "$1" = kernel ] || at a ethtool -K eth0 tx-sctp-segmentation off
+check "SCTP carries a file" carries SCTP 10.0.1.12 60K
 
 overlay() {     # overlay MACHINE PEER ADDRESS
     at "$1" sh -e -c "ip link add own type vxlan id 7 dstport 8472 dev eth0 remote $2; ip addr add $3 dev own; ip link set own up"
