@@ -4,6 +4,7 @@ import CLinux
 import Founding
 import Glibc
 import Linux
+import Simulation
 import Store
 import Synchronization
 import Topology

@@ -2,6 +2,7 @@
 import Agent
 import Datapath
 import FlowState
+import FlowTables
 import Gossip
 import Simulation
 

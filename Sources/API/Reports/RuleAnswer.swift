@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Fabric
 import Simulation
 
 /// Match count of a rule on a host.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Fabric
 import FlowState
 import FlowTables
 import Linux

@@ -4,6 +4,7 @@ import Agent
 import Fabric
 import Fields
 import FlowState
+import FlowTables
 import Store
 import Topology
 import Wire
