@@ -69,13 +69,13 @@ let package = Package(
 
         // Floor 1: words of the wire, and the kernel's doors.
         room("Wire"),
+        room("Fields", ["Wire"]),
         room("Linux", ["CLinux"]),
         room("Netlink", ["Wire", "CLinux", "Linux", "CNetlink"]),
         room("SQLite", ["CSQLite"]),
         room("TLS", ["COpenSSL", .product(name: "NIOCore", package: "swift-nio")]),
 
         // Floor 2: what tenants and operators draw.
-        room("Fields", ["Wire"]),
         room("Topology", ["Wire", "Fields", .product(name: "HashTreeCollections", package: "swift-collections")]),
         // ... and how a cluster agrees on it.
         room("Consensus", ["Wire"]),

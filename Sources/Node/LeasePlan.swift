@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// Decides which of its leased port blocks a node translates to, and whether it leases spare ones. Times are monotonic
-/// nanoseconds.
+/// nanoseconds. `TranslationPorts` decides how many blocks the host needs.
 ///
 /// Blocks that the node leased before it restarted rest: their ports may belong to connections that the node no longer knows,
 /// because other nodes hold no copy of unanswered connections.

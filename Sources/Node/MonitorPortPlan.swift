@@ -2,6 +2,7 @@
 import Topology
 
 /// Decides when the leader revises the ports that members of pools are checked from, and which changes it submits.
+/// `Topology.monitorChanges` chooses their hosts.
 package struct MonitorPortPlan: Sendable {
     /// State that the ports depend on.
     package struct Basis: Sendable, Equatable {

@@ -12,7 +12,7 @@ import Topology
 
 /// The secrets that encrypt replicated flow state, kept in a file of the node. The log contains only their fingerprints, and which one
 /// is active. Nodes send each other the secrets over TLS.
-final class StateKeys: NodeService {
+final class StateKeys: Sendable {
     private let path: String
     private let secrets: Mutex<[String: [UInt8]]>
     /// Arrival of secrets, seconds since 1970. Recent ones are never deleted, because the log may not name them yet.

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Assigns the tunnel keys (23 of 24 bits) of ports and the flood keys of bridges.
+/// The tunnel keys (23 of 24 bits) of ports and the flood keys of bridges.
 ///
-/// Until the replicated log allocates keys, all nodes must derive the same keys from a manifest. A key derives from the
-/// object's name, and collisions are resolved in name order. Earlier keys are ignored, so a new host agrees with one
-/// that saw every revision.
+/// A cluster hands them out from a replicated counter, see `ClusterState.put`. ``assign(_:)`` derives them from names
+/// instead, so that a manifest can be simulated without a cluster.
 package enum TunnelKeys {
     /// Keys outside `first...last` are reserved.
     package static let first: UInt32 = 0x00_0010
