@@ -30,16 +30,21 @@ extension Record {
         let (reading, before) = (scope.reading, scope.reading.mistakes.count)
         let dialect = reading.dialect
         let given = dialect == .manifest ? Self.spelling.expand(value) : value
-        let own = fields.filter { $0.key.dialects.contains(dialect) && (dialect == .api || $0.applies(self)) }
-        var known: [String] = []
-        for field in own {
-            if field.key.isInline, dialect == .manifest {
-                known += field.key.inner.map(\.name)
-            } else {
-                known.append(field.key.name(in: dialect))
-            }
+        var own: [Field] = []
+        own.reserveCapacity(fields.count)
+        for field in fields where field.key.dialects.contains(dialect) && (dialect == .api || field.applies(self)) {
+            own.append(field)
         }
-        _ = reading.members(given, scope.object, known: known + others)
+        // Listing all known keys would cost more than reading the record.
+        if !given.isObject && !given.isNull
+            || !given.members.allSatisfy({ member in
+                own.contains { $0.key.name(in: dialect) == member.key && !$0.key.isInline }
+                    || others.contains(member.key)
+            })
+        {
+            let known = own.map { $0.key }.written(in: dialect).map { $0.name(in: dialect) }
+            _ = reading.members(given, scope.object, known: known + others)
+        }
         guard given.isObject || given.isNull else { return false }
         for field in own { field.read(given, into: &self, scope) }
         guard reading.mistakes.count == before else { return false }
@@ -70,13 +75,13 @@ extension Record {
         return value.words()
     }
 
-    private static var plannedFields: some Sequence<Field> {
-        fields.lazy.filter { $0.key.dialects.contains(.manifest) }
+    private static var plannedFields: [Field] {
+        fields.filter { $0.key.dialects.contains(.manifest) }
     }
 
     /// The settings of a new record, in words.
     package var summary: [String] {
-        Self.plannedFields.filter { $0.isSummarized && ($0.isSet(self) || $0.isWritten(self, .manifest)) }
+        Self.fields.filter { $0.isSummarized && $0.key.dialects.contains(.manifest) && $0.isSetOrWritten(self) }
             .flatMap { $0.lines(self) }.filter { !$0.text.isEmpty }.map { "\($0.label) \($0.text)" }
     }
 

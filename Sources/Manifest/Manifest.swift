@@ -6,7 +6,7 @@ import Wire
 package struct Manifest: Sendable {
     /// File name as given.
     package var file: String
-    /// Has revision 0 and assigned tunnel keys.
+    /// Has revision 0. Has tunnel keys unless it was read for a cluster.
     package var topology: Topology
     /// The `lab` part; `nil` when the file has none.
     package var lab: LabPlan?

@@ -40,7 +40,8 @@ package struct ManifestReader {
             reader.yaml.mistake(problem)
         }
         try reader.yaml.check(file)
-        TunnelKeys.assign(&reader.topology)
+        // A cluster assigns keys itself.
+        if known.revision == 0 { TunnelKeys.assign(&reader.topology) }
         return Manifest(
             file: file, topology: reader.topology, lab: reader.lab, tenants: reader.tenants, others: reader.others,
             running: reader.running)

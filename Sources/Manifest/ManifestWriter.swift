@@ -37,7 +37,7 @@ package struct ManifestWriter {
         let kinds = ObjectKind.sections(.ofTenant)
         let keys = kinds.flatMap { topology.keys(of: $0, tenant: only) }.sorted()
         // A link also stands for a port of another device, which may be written earlier.
-        for device in keys {
+        for device in keys where Link.isWritten(at: device) {
             for port in topology.parts(of: device) where !linked.contains(port) {
                 guard let (link, peer) = Link.write(port, in: topology) else { continue }
                 links[device, default: []].append(link)

@@ -50,6 +50,9 @@ package struct Link: Record {
         }
     }
 
+    /// Whether `export` writes links at a device.
+    package static func isWritten(at device: ObjectKey) -> Bool { device.kind == Router.kind }
+
     /// The link that stands for a router's port and its peer; `nil` if they have settings that a link can't express.
     package static func write(_ key: ObjectKey, in topology: Topology) -> (link: Value, peer: ObjectKey)? {
         guard let near = topology.ports[key.portPath], near.kind == .router,

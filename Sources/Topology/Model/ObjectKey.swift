@@ -29,9 +29,11 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
 
     package var parts: ArraySlice<String> { [first, second, third].prefix(kind.naming.rawValue) }
     /// As in `acme/web/vm1`.
-    package var name: String { parts.joined(separator: "/") }
+    package var name: String {
+        kind.naming == .plain ? first : kind.naming == .ofTenant ? "\(first)/\(second)" : "\(first)/\(second)/\(third)"
+    }
     /// The last part of the name.
-    package var ownName: String { parts.last ?? "" }
+    package var ownName: String { kind.naming == .plain ? first : kind.naming == .ofTenant ? second : third }
     /// `nil` for objects of operators.
     package var tenant: String? { kind.naming == .plain ? nil : first }
     /// The path of a tenant's object, or of a port's device.

@@ -10,7 +10,10 @@ extension Topology {
 
     /// The ports of a device, in order; none for other objects.
     package func parts(of key: ObjectKey) -> [ObjectKey] {
-        key.kind.layout == .devices ? ports.ports(of: key.path).map(\.key).sorted() : []
+        key.kind.layout == .devices
+            ? ports.ports(of: key.path).map { $0.path.name }.sorted().map {
+                .port(PortPath(device: key.path, name: $0))
+            } : []
     }
 
     /// The objects that a cascading deletion takes along: a device's ports, and the other ends of links.

@@ -3,7 +3,9 @@
 /// The declaration of one field of a ``Record``: its name, where it is kept, its form and its help.
 ///
 /// Its default is its value in the record's ``Record/blank``. Defaults aren't written or stored, so they can never change.
-package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures capture only constants.
+///
+/// The modifiers change the field itself, so only its declaration may call them. After that it is constant.
+package final class RecordField<Root: Record>: @unchecked Sendable {
     /// A line of a plan: a label, and a value in words.
     package typealias Line = (label: String, text: String)
 
@@ -13,17 +15,14 @@ package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures
     package private(set) var write: (Root, Style) -> Value
     /// The field in plans: `diff` shows the lines that differ.
     package private(set) var lines: (Root) -> [Line]
-    private(set) var isWritten: (Root, Dialect) -> Bool
+    /// `nil`: the field is written if it is set.
+    private var writing: ((Root, Dialect) -> Bool)?
     package private(set) var applies: (Root) -> Bool = { _ in true }
     private(set) var isSummarized = true
     private let assign: (inout Root, Value, Scope) -> Void
     private var label: String?
     private var needed: String?
     private var excluded: [String] = []
-
-    package init<T: Equatable>(_ name: String, _ path: WritableKeyPath<Root, T>, _ form: Form<T>, _ help: String) {
-        self.init(name, form, help, get: { $0[keyPath: path] }, set: { $0[keyPath: path] = $1 })
-    }
 
     /// A field without a property of its own. Without `set`, reading only checks the value: ``Record/finish(_:_:)`` may use it.
     package init<T: Equatable>(
@@ -35,11 +34,13 @@ package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures
             name: name, apiName: name, help: help, syntax: form.syntax, schema: form.schema, inner: form.keys,
             usual: form.write(usual, .manifest).words())
         isSet = { get($0) != usual }
-        isWritten = { root, _ in get(root) != usual }
         write = { form.write(get($0), $1) }
         lines = { [(name, form.write(get($0), .manifest).words())] }
         assign = { root, value, scope in if let read = form.read(value, scope) { set(&root, read) } }
     }
+
+    func isWritten(_ root: Root, _ dialect: Dialect) -> Bool { writing?(root, dialect) ?? isSet(root) }
+    func isSetOrWritten(_ root: Root) -> Bool { isSet(root) || writing?(root, .manifest) == true }
 
     /// Reads the field from the value of its record, if it is there.
     package func read(_ given: Value, into root: inout Root, _ scope: Scope) {
@@ -77,10 +78,9 @@ package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures
         assign(&root, value, inner)
     }
 
-    private func with(_ change: (inout Self) -> Void) -> Self {
-        var field = self
-        change(&field)
-        return field
+    private func with(_ change: (RecordField) -> Void) -> Self {
+        change(self)
+        return self
     }
 
     // MARK: - Rules
@@ -101,7 +101,7 @@ package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.
     package func secret(_ placeholder: String) -> Self {
-        with { $0.write = { $1.hidesSecrets ? .string(placeholder) : write($0, $1) } }
+        with { $0.write = { [write] in $1.hidesSecrets ? .string(placeholder) : write($0, $1) } }
     }
 
     // MARK: - Spelling
@@ -111,8 +111,10 @@ package struct RecordField<Root: Record>: @unchecked Sendable {  // The closures
     /// See ``Key/isInline``.
     package func inline() -> Self { with { $0.key.isInline = true } }
     /// Writes the default too: in one dialect, or in both.
-    package func always(in dialect: Dialect? = nil) -> Self { written { dialect == nil || $1 == dialect || isSet($0) } }
-    package func written(if isWritten: @escaping (Root, Dialect) -> Bool) -> Self { with { $0.isWritten = isWritten } }
+    package func always(in dialect: Dialect? = nil) -> Self {
+        written { [isSet] in dialect == nil || $1 == dialect || isSet($0) }
+    }
+    package func written(if isWritten: @escaping (Root, Dialect) -> Bool) -> Self { with { $0.writing = isWritten } }
     /// Describes a default that depends on other things.
     package func usually(_ words: String) -> Self { with { $0.key.usual = words } }
     /// The word for a nested record in messages, if it isn't the key.

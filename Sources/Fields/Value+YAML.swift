@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import Fields
 
 extension Value {
     /// The value as one line of YAML.
-    var yaml: String {
+    package var yaml: String {
         switch content {
         case .string(let text): quoted(text)
         case .array(let items): "[\(items.map(\.yaml).joined(separator: ", "))]"
@@ -16,18 +15,24 @@ extension Value {
 }
 
 /// A name that YAML would take for something else stands in quotes.
-func quoted(_ name: String) -> String {
+package func quoted(_ name: String) -> String {
     let isPlain =
         name.utf8.first.map { (97...122).contains($0) || (65...90).contains($0) } == true
-        && !["true", "false", "yes", "no", "on", "off", "null", "y", "n"].contains(name.lowercased())
+        && !(name.utf8.count <= 5 && reserved.contains(name.lowercased()))
         && name.utf8.allSatisfy {
             (48...57).contains($0) || (65...90).contains($0) || (97...122).contains($0)
-                || [UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."), UInt8(ascii: "/")].contains($0)
+                || "-_./".utf8.contains($0)
         }
     return isPlain ? name : inQuotes(name)
 }
 
-private func inQuotes(_ name: String) -> String {
+private let reserved = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"]
+
+/// Text in double quotes, which YAML and JSON read alike.
+func inQuotes(_ name: String) -> String {
+    if name.utf8.allSatisfy({ (0x20..<0x7f).contains($0) && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }) {
+        return "\"" + name + "\""
+    }
     var escaped = ""
     // Iterate over scalars: CR LF is one Character but two scalars.
     for scalar in name.unicodeScalars {
@@ -37,8 +42,8 @@ private func inQuotes(_ name: String) -> String {
         case "\n": escaped += "\\n"
         case "\r": escaped += "\\r"
         case "\t": escaped += "\\t"
-        case _ where scalar.value < 0x20 || scalar.value == 0x7f:
-            escaped += "\\x" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+        case "\0"..<" ", "\u{7f}"..."\u{9f}", "\u{2028}", "\u{2029}", "\u{feff}", "\u{fffd}"..."\u{ffff}":
+            escaped += "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst()
         default: escaped.unicodeScalars.append(scalar)
         }
     }
