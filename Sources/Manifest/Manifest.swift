@@ -138,43 +138,14 @@ package struct Expectation: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// All errors of a manifest.
-package struct ManifestError: Error, Sendable, CustomStringConvertible {
-    /// One mistake.
-    package struct Item: Sendable, Equatable {
-        /// Line, from 1; 0 when the mistake has no place.
-        package var line: Int
-        /// Column, from 1.
-        package var column: Int
-        /// The object, by its path.
-        package var object: String
-        package var reason: String
-        package var remedy: String
-    }
-
-    /// File name as given.
-    package var file: String
-    /// The mistakes, in order of place.
-    package var items: [Item]
-
-    /// `file:line:column: object: reason`, the remedy beneath, and the count at the end.
-    package var description: String {
-        var text = ""
-        for item in items {
-            text += item.line > 0 ? "\(file):\(item.line):\(item.column): " : "\(file): "
-            text += item.object.isEmpty ? item.reason : "\(item.object): \(item.reason)"
-            text += "\n    \(item.remedy)\n"
-        }
-        return text + (items.count == 1 ? "1 error." : "\(items.count) errors.")
-    }
-}
-
 /// Bounds of a manifest.
 package enum ManifestLimits {
     /// Bytes that are read at most.
     package static let bytes = 4 << 20
     /// Maximum YAML nodes to visit, which bounds nested aliases.
     package static let nodes = 500_000
+    /// Maximum nesting of lists and mappings.
+    static let depth = 64
     /// Maximum errors in one report.
     package static let mistakes = 50
 }

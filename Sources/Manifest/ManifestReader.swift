@@ -61,7 +61,10 @@ package struct ManifestReader {
     private mutating func readRoot(_ root: Value, _ includesLab: Bool) {
         let kinds = ObjectKind.sections(.plain)
         let defaults = kinds.filter { $0.layout == .mapWithDefault }
-        _ = yaml.members(root, "", known: defaults.flatMap(\.keyNames) + kinds.map(\.section) + ["tenants", "lab"])
+        let keys = defaults.flatMap(\.keyNames) + kinds.map(\.section) + ["tenants", "lab"]
+        // Keys that begin with `x-` only hold anchors.
+        let extensions = root.members.map(\.key).filter { $0.hasPrefix("x-") }.prefix(100)
+        _ = yaml.members(root, "", known: keys + extensions)
         for key in defaults.compactMap({ ObjectKey($0, "default") }) {
             let object = TopologyObject(
                 key, from: key.kind.ownMembers(of: root), yaml, in: topology, onto: topology[key])

@@ -1,143 +1,177 @@
 // SPDX-License-Identifier: Apache-2.0
+import CYaml
 import Fields
-import Topology
-import Yams
+import Glibc
 
-/// Parses YAML into a ``Value`` with positions.
-enum YAMLReader {
+/// Builds a ``Value`` with positions from the events of libyaml.
+///
+/// Yams' own tree isn't used: it can't bound the expansion of aliases, and doesn't know where a duplicate key stands.
+final class YAMLReader {
+    private typealias Failure = ManifestError.Item
+    private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
+    private let source: UnsafeBufferPointer<UInt8>
+    /// Anchored values, with the number of values that each expands to.
+    private var anchors: [String: (value: Value, size: Int)] = [:]
+    /// Values so far, with aliases expanded. A long text counts as several.
+    private var size = 0
+    private let limit: Int
+    /// The text of the last scalar, because a key `null` is a name.
+    private var lastScalar = ""
+
+    private init(_ source: UnsafeBufferPointer<UInt8>, limit: Int) {
+        (self.source, self.limit) = (source, limit)
+        yaml_parser_initialize(parser)
+        yaml_parser_set_input_string(parser, source.baseAddress, source.count)
+    }
+
+    deinit {
+        yaml_parser_delete(parser)
+        parser.deallocate()
+    }
+
+    /// Reads all documents of a text as one.
+    ///
     /// - Parameter isBounded: whether ``ManifestLimits`` hold.
     static func parse(_ text: String, file: String, isBounded: Bool = true) throws(ManifestError) -> Value {
-        func failure(_ reason: String, _ remedy: String, line: Int = 0) -> ManifestError {
-            ManifestError(file: file, items: [.init(line: line, column: 0, object: "", reason: reason, remedy: remedy)])
+        if isBounded, text.utf8.count > ManifestLimits.bytes { throw .tooLarge(file) }
+        do {
+            return try Array(text.utf8).withUnsafeBufferPointer { bytes throws(Failure) in
+                try YAMLReader(bytes, limit: isBounded ? ManifestLimits.nodes : .max).documents()
+            }
+        } catch { throw ManifestError(file: file, items: [error]) }
+    }
+
+    private func documents() throws(Failure) -> Value {
+        var root = Value.null
+        while let document = try next(depth: 0) {
+            if !document.isNull { root = root.isNull ? document : try join(root, document, depth: 0) }
         }
-        if isBounded, text.utf8.count > ManifestLimits.bytes {
-            throw failure(
-                "the file has more than \(ManifestLimits.bytes) bytes", "split the manifest into smaller ones")
+        if root.isNull {
+            throw Failure("the file is empty", "draw at least one tenant; cluster-examples/ has files to begin with")
         }
-        // Nested aliases expand without bound, already inside the parser.
-        if let line = lineOfAlias(text) {
-            throw failure("aliases of anchors are not supported", "write out what & and * stand for", line: line)
+        return root
+    }
+
+    /// Documents may add to each other's tenants and sections, but not to each other's objects.
+    private func join(_ first: Value, _ second: Value, depth: Int) throws(Failure) -> Value {
+        guard first.isObject, second.isObject else {
+            throw Failure("this document doesn't fit an earlier one", "write a mapping in both", at: second.position)
         }
-        let root: Node?
-        do { root = try Yams.compose(yaml: text) } catch let error as YamlError {
-            throw ManifestError(file: file, items: [describe(error, text)])
-        } catch { throw failure("not YAML: \(error)", "correct the file") }
-        guard let root else {
-            throw failure("the file is empty", "draw at least one tenant; cluster-examples/ has files to begin with")
+        var members = first.members
+        // Many small documents would take quadratic time.
+        try count(members.count / 16, at: second.position)
+        for member in second.members {
+            guard let index = members.firstIndex(where: { $0.key == member.key }) else {
+                try count(members.count / 256, at: second.position)
+                members.append(member)
+                continue
+            }
+            if members[index] == member { continue }
+            guard depth < 3, member.value.isObject else { throw twice(member) }
+            members[index].value = try join(members[index].value, member.value, depth: depth + 1)
         }
-        var left = isBounded ? ManifestLimits.nodes : .max
-        let value = convert(root, &left)
-        guard left > 0 else {
-            throw failure("more than \(ManifestLimits.nodes) values", "split the manifest into smaller ones")
+        return Value(.object(members), at: first.position)
+    }
+
+    /// The next value; `nil` at the end of a list, a mapping or the text.
+    private func next(depth: Int) throws(Failure) -> Value? {
+        var event = yaml_event_t()
+        guard yaml_parser_parse(parser, &event) == 1 else { throw syntaxError }
+        defer { yaml_event_delete(&event) }
+        let (position, before) = (Value.Position(event.start_mark), size)
+        guard depth < ManifestLimits.depth else {
+            throw Failure("lists and mappings are nested too deeply", "check the brackets", at: position)
         }
+        var value = Value(.null, at: position)
+        switch event.type {
+        case YAML_STREAM_START_EVENT, YAML_DOCUMENT_START_EVENT, YAML_DOCUMENT_END_EVENT: return try next(depth: depth)
+        case YAML_ALIAS_EVENT:
+            let name = String(cString: event.data.alias.anchor)
+            guard let anchor = anchors[name] else {
+                throw Failure("*\(name) has no anchor", "write &\(name) at an earlier value", at: position)
+            }
+            try count(anchor.size, at: position)
+            return Value(anchor.value.content, at: position)
+        case YAML_SCALAR_EVENT: value.content = try scalar(event, at: position)
+        case YAML_SEQUENCE_START_EVENT:
+            var items: [Value] = []
+            while let item = try next(depth: depth + 1) { items.append(item) }
+            value.content = .array(items)
+        case YAML_MAPPING_START_EVENT: value.members = try members(depth: depth + 1)
+        default: return nil
+        }
+        try count(1, at: position)
+        // These three events begin alike.
+        if let tag = event.data.scalar.tag.map({ String(cString: $0) }), tag.hasPrefix("!"), tag != "!" {
+            throw Failure(
+                "the tag \(tag) isn't supported", "write the value itself; quote text that begins with !", at: position)
+        }
+        if let anchor = event.data.scalar.anchor { anchors[String(cString: anchor)] = (value, size - before) }
         return value
     }
 
     /// Only null and whole numbers get a type here: fields decide about all else, so `no` can be a name.
-    private static func convert(_ node: Node, _ left: inout Int) -> Value {
-        func position(_ node: Node) -> Value.Position {
-            .init(line: node.mark?.line ?? 0, column: node.mark?.column ?? 0)
+    private func scalar(_ event: yaml_event_t, at position: Value.Position) throws(Failure) -> Value.Content {
+        let scalar = event.data.scalar
+        let text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
+        size += scalar.length / 64
+        if memchr(scalar.value, 0xef, scalar.length) != nil, text.unicodeScalars.contains("\u{fffd}") {
+            throw Failure(
+                "this value isn't UTF-8: it may be Latin-1 or Windows-1252", "save the file as UTF-8", at: position)
         }
-        left -= 1
-        var value = Value(.null, at: position(node))
-        switch node {
-        case .scalar(let scalar):
-            let (text, isPlain) = (scalar.string, scalar.style == .plain)
-            if isPlain, text.isEmpty || text == "~" || text == "null" { break }
-            if isPlain, let number = Int(text), String(number) == text {
-                value.content = .integer(number)
+        lastScalar = text
+        guard scalar.style == YAML_PLAIN_SCALAR_STYLE else { return .string(text) }
+        if text.isEmpty || text == "~" || text == "null" { return .null }
+        if isdigit(Int32(scalar.value[scalar.length - 1])) != 0, isalpha(Int32(scalar.value[0])) == 0,
+            let number = Int(text), String(number) == text
+        {
+            return .integer(number)
+        }
+        return .string(text)
+    }
+
+    /// The members of a mapping. Those of merge keys (`<<`) yield to its own, and to earlier ones.
+    private func members(depth: Int) throws(Failure) -> [Value.Member] {
+        var (own, merged, keys): ([Value.Member], [Value.Member], Set<String>) = ([], [], [])
+        while let key = try next(depth: depth) {
+            let name = key.isNull ? lastScalar : key.text ?? "{...}"
+            let member = Value.Member(name, try next(depth: depth) ?? .null, at: key.position)
+            if name == "<<", !member.value.isNull, member.value.items.allSatisfy({ $0.isObject }) {
+                merged += member.value.items.flatMap { $0.members }
+            } else if keys.insert(name).inserted {
+                own.append(member)
             } else {
-                value.content = .string(text)
-            }
-        case .sequence(let items) where left > 0: value.content = .array(items.map { convert($0, &left) })
-        case .mapping(let members) where left > 0:
-            value.members = members.map {
-                .init($0.key.scalar?.string ?? "{...}", convert($0.value, &left), at: position($0.key))
-            }
-        default: break
-        }
-        return value
-    }
-
-    /// The line of the first alias whose anchor exists. Lookalikes in quotes or comments count too, so the check
-    /// needn't agree with the parser about those.
-    private static func lineOfAlias(_ text: String) -> Int? {
-        let bytes = Array(text.utf8)
-        var anchors: Set<ArraySlice<UInt8>> = []
-        var aliases: [(name: ArraySlice<UInt8>, line: Int)] = []
-        var line = 1
-        var at = 0
-        while at < bytes.count {
-            let byte = bytes[at]
-            at += 1
-            if byte == 10 { line += 1 }
-            guard byte == UInt8(ascii: "&") || byte == UInt8(ascii: "*") else { continue }
-            let start = at
-            while at < bytes.count, isInName(bytes[at]) { at += 1 }
-            if at == start { continue }
-            if byte == UInt8(ascii: "&") {
-                anchors.insert(bytes[start..<at])
-            } else {
-                aliases.append((bytes[start..<at], line))
+                throw twice(member)
             }
         }
-        return aliases.first { anchors.contains($0.name) }?.line
+        return merged.isEmpty ? own : merged.filter { keys.insert($0.key).inserted } + own
     }
 
-    private static func isInName(_ byte: UInt8) -> Bool {
-        (48...57).contains(byte) || (65...90).contains(byte) || (97...122).contains(byte) || byte == UInt8(ascii: "_")
-            || byte == UInt8(ascii: "-")
-    }
-
-    private static func describe(_ error: YamlError, _ text: String) -> ManifestError.Item {
-        func item(_ mark: Mark?, _ reason: String, _ remedy: String) -> ManifestError.Item {
-            .init(line: mark?.line ?? 0, column: mark?.column ?? 0, object: "", reason: reason, remedy: remedy)
-        }
-        switch error {
-        case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
-            .composer(_, let problem, let mark, _):
-            return item(mark, "not YAML: \(problem)", "check indentation, quotes and braces near this place")
-        case .reader(let problem, _, _, _):
-            return item(nil, "not YAML: \(problem)", "write the file as UTF-8 text")
-        case .duplicatedKeysInMapping(let duplicates, let context):
-            // The library reports the start of the mapping, but the user needs the duplicate's line.
-            let line = secondLine(of: duplicates.first ?? "", in: text, from: context.mark.line)
-            var found = item(
-                context.mark, "\(duplicates.joined(separator: ", ")) is there twice",
-                "names in one place must differ: rename or join them")
-            if let line { (found.line, found.column) = line }
-            return found
-        default: return item(nil, "not YAML: \(error)", "correct the file")
+    private func count(_ values: Int, at position: Value.Position) throws(Failure) {
+        size += values
+        if size > limit {
+            throw Failure("more than \(limit) values", "split the manifest into smaller ones", at: position)
         }
     }
 
-    private static func secondLine(of name: String, in text: String, from first: Int) -> (Int, Int)? {
-        var indent: Int?
-        for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
-        where index + 1 >= first {
-            let body = line.drop { $0 == " " }
-            guard body.hasPrefix(name + ":") else { continue }
-            let spaces = line.count - body.count
-            if indent == spaces { return (index + 1, spaces + 1) }
-            if indent == nil { indent = spaces }
+    private func twice(_ member: Value.Member) -> Failure {
+        Failure(
+            "\(member.key) is there twice", "names in one place must differ: rename or join them", at: member.position)
+    }
+
+    private var syntaxError: Failure {
+        let problem = parser.pointee.problem.map { String(cString: $0) } ?? "out of memory"
+        if parser.pointee.error == YAML_READER_ERROR {
+            let line = source.prefix(parser.pointee.problem_offset).count { $0 == 10 } + 1
+            return Failure(
+                "the file is not text: \(problem)", "save it as plain text in UTF-8", at: .init(line: line, column: 1))
         }
-        return nil
+        return Failure(
+            problem.hasPrefix("Maximum nesting") ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
+            "check indentation, quotes and braces near this place", at: .init(parser.pointee.problem_mark))
     }
 }
 
-extension Reading {
-    func mistake(_ problem: Problem) { mistake(nil, problem.object, problem.reason, problem.remedy) }
-
-    /// Throws the mistakes so far, if there are any.
-    func check(_ file: String) throws(ManifestError) {
-        if mistakes.isEmpty { return }
-        let items = mistakes.map {
-            ManifestError.Item(
-                line: Int($0.position.line), column: Int($0.position.column), object: $0.object, reason: $0.reason,
-                remedy: $0.remedy)
-        }
-        throw ManifestError(
-            file: file,
-            items: Array(items.sorted { ($0.line, $0.column) < ($1.line, $1.column) }.prefix(ManifestLimits.mistakes)))
-    }
+extension Value.Position {
+    fileprivate init(_ mark: yaml_mark_t) { self.init(line: mark.line + 1, column: mark.column + 1) }
 }

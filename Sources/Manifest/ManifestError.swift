@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Topology
+
+/// All errors of a manifest.
+package struct ManifestError: Error, Sendable, CustomStringConvertible {
+    /// One mistake.
+    package struct Item: Error, Equatable {
+        /// Line, from 1; 0 when the mistake has no place.
+        package var line: Int
+        /// Column, from 1.
+        package var column: Int
+        /// The object, by its path.
+        package var object: String
+        package var reason: String
+        package var remedy: String
+    }
+
+    /// File name as given.
+    package var file: String
+    /// The mistakes, in order of place.
+    package var items: [Item]
+
+    /// `file:line:column: object: reason`, the remedy beneath, and the count at the end.
+    package var description: String {
+        var text = ""
+        for item in items {
+            text += item.line > 0 ? "\(file):\(item.line):\(item.column): " : "\(file): "
+            text += item.object.isEmpty ? item.reason : "\(item.object): \(item.reason)"
+            text += "\n    \(item.remedy)\n"
+        }
+        return text + (items.count == 1 ? "1 error." : "\(items.count) errors.")
+    }
+}
+
+extension ManifestError {
+    /// An error of the file as a whole.
+    init(_ file: String, _ reason: String, _ remedy: String) { self.init(file: file, items: [Item(reason, remedy)]) }
+
+    static func tooLarge(_ file: String) -> ManifestError {
+        ManifestError(
+            file, "the file has more than \(ManifestLimits.bytes) bytes",
+            "use a file for each tenant; selvage export --tenant NAME writes one")
+    }
+}
+
+extension ManifestError.Item {
+    init(_ reason: String, _ remedy: String, of object: String = "", at position: Value.Position = .unknown) {
+        self.init(
+            line: Int(position.line), column: Int(position.column), object: object, reason: reason, remedy: remedy)
+    }
+}
+
+extension Reading {
+    func mistake(_ problem: Problem) { mistake(nil, problem.object, problem.reason, problem.remedy) }
+
+    /// Throws the mistakes so far, if there are any.
+    func check(_ file: String) throws(ManifestError) {
+        if mistakes.isEmpty { return }
+        let items = mistakes.map {
+            ManifestError.Item($0.reason, $0.remedy, of: $0.object, at: $0.position)
+        }
+        throw ManifestError(
+            file: file,
+            items: Array(items.sorted { ($0.line, $0.column) < ($1.line, $1.column) }.prefix(ManifestLimits.mistakes)))
+    }
+}
