@@ -46,8 +46,8 @@ tests: setup-build
 unit: tests          ## the tests of the rooms; ONLY=NAME for some. While you work, CONFIG=debug is built again sooner
 	$(if $(filter 0,$(shell id -u)),,unshare --user --map-root-user )swift test -c $(CONFIG) --skip-build$(if $(ONLY), --filter $(ONLY))
 
-reference:           ## write the tables of docs/manifest.md from the declarations of fields
-	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY=ReferenceTests
+reference:           ## write the tables of docs/manifest.md and docs/counters.md from the declarations
+	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY="ReferenceTests --filter ReportTests"
 
 lint:                ## formatting and file rules
 	swift format lint --strict --recursive --parallel --configuration .swift-format Package.swift Sources Tests

@@ -85,9 +85,9 @@ enum Schemas {
                         reference([
                             Property(
                                 "action", .string(values: ["create", "update", "delete"]), required: true,
-                                "What happens."),
+                                "The kind of change."),
                             Property("changes", .array(.string()), required: true, "The differences as text."),
-                        ]))), required: true, "What happens, in order."),
+                        ]))), required: true, "The changes, in order."),
             Property(
                 "revision", revision, required: true,
                 "The revision of the topology after the change; the current one in a dry run."),
@@ -116,18 +116,18 @@ enum Schemas {
     static let tokenRequest = Schema.named(
         "TokenRequest",
         [
-            Property("seconds", .integer(60...604_800), "Seconds until it ends; an hour unless said."),
+            Property("seconds", .integer(60...604_800), "Lifetime in seconds. Default: an hour."),
             Property(
                 "role", .string(values: ["auto", "voter", "learner"]),
-                "What the node becomes; a voter while there are few."),
+                "Role of the node. `auto`: a voter while there are fewer than five."),
         ])
     static let token = Schema.named(
         "Token",
         [
             Property("id", .string(), required: true, "Names the token; no secret."),
-            Property("token", .string(), "What the node that joins is given. Told once."),
-            Property("expires", time, required: true, "When it ends."),
-            Property("role", .string(values: ["auto", "voter", "learner"]), required: true, "What the node becomes."),
+            Property("token", .string(), "The text for the joining node. Shown only once."),
+            Property("expires", time, required: true, "Expiry."),
+            Property("role", .string(values: ["auto", "voter", "learner"]), required: true, "Role of the node."),
             Property("usedBy", .string(), "The node that used it."),
         ])
     static let joinRequest = Schema.named(
@@ -137,8 +137,8 @@ enum Schemas {
             Property("secret", .hexadecimal, required: true, "The token's secret, hexadecimal."),
             Property("node", .hexadecimal, required: true, "The node's id, hexadecimal."),
             Property("name", .name(1), required: true, "Its name."),
-            Property("peerAddress", .string(), required: true, "Where other nodes reach it."),
-            Property("apiAddress", .string(), required: true, "Where clients reach it."),
+            Property("peerAddress", .string(), required: true, "Its address for other nodes."),
+            Property("apiAddress", .string(), required: true, "Its address for clients."),
             Property("tunnelAddress", .string(), "Its address for tunnels in the zone `default`."),
             Property("version", .string(), required: true, "Version of its program."),
             Property("certificateRequest", .string(), required: true, "A certificate request, PEM."),
@@ -149,7 +149,7 @@ enum Schemas {
             Property("cluster", .string(), required: true, "The cluster's id."),
             Property("certificate", .string(), required: true, "Its certificate, PEM."),
             Property("authorities", .string(), required: true, "The authorities to trust, PEM."),
-            Property("role", .string(values: ["voter", "learner"]), required: true, "What it becomes."),
+            Property("role", .string(values: ["voter", "learner"]), required: true, "Role of the node."),
             Property("peers", .map(.string()), required: true, "The nodes: id and peer address."),
         ])
     static let authorities = Schema.named(
@@ -163,8 +163,8 @@ enum Schemas {
                         Property("fingerprint", .string(), required: true, "SHA-256 of its certificate."),
                         Property(
                             "state", .string(values: ["trusted", "active", "retiring"]), required: true,
-                            "What it is for."),
-                        Property("expires", time, required: true, "When it ends."),
+                            "Only the active authority signs."),
+                        Property("expires", time, required: true, "Expiry."),
                         Property("certificate", .string(), required: true, "Its certificate, PEM."),
                     ])), required: true, "The authorities."),
         ])
@@ -173,23 +173,23 @@ enum Schemas {
         [
             Property("name", .name(1), required: true, "Its name."),
             Property("role", .role, required: true, "`viewer`, `tenant:NAME` or `operator`."),
-            Property("days", .integer(1...3650), "Days until it ends; never unless said."),
+            Property("days", .integer(1...3650), "Lifetime in days. Default: unlimited."),
         ])
     static let key = Schema.named(
         "Key",
         [
             Property("name", .string(), required: true, "Its name."),
-            Property("role", .string(), required: true, "What it allows."),
-            Property("created", time, required: true, "When it was made."),
-            Property("expires", time, "When it ends; none: never."),
-            Property("key", .string(), "What goes behind `Authorization: Bearer`. Told once."),
+            Property("role", .string(), required: true, "Its role."),
+            Property("created", time, required: true, "Creation time."),
+            Property("expires", time, "Expiry; absent if it never expires."),
+            Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
         ])
     static let clientRequest = Schema.named(
         "ClientCertificateRequest",
         [
-            Property("name", .name(1), required: true, "Whose it is."),
+            Property("name", .name(1), required: true, "The client's name."),
             Property("role", .role, required: true, "`viewer`, `tenant:NAME` or `operator`."),
-            Property("days", .integer(1...825), "Days until it ends; 365 unless said."),
+            Property("days", .integer(1...825), "Lifetime in days. Default: 365."),
             Property("certificateRequest", .string(), required: true, "A certificate request, PEM."),
         ])
     static let client = Schema.named(
@@ -206,22 +206,22 @@ enum Schemas {
             Property("id", .string(), required: true, "Its id."),
             Property(
                 "role", .string(values: ["voter", "learner", "joining", "leaving", "none"]), required: true,
-                "What it is in the agreement."),
-            Property("wanted", .string(values: ["voter", "learner"]), required: true, "What it is to be."),
+                "Its current role in Raft."),
+            Property("wanted", .string(values: ["voter", "learner"]), required: true, "Its configured role."),
             Property("isLeader", .boolean, required: true, "Whether it leads."),
-            Property("status", .string(values: ["up", "down", "unknown"]), required: true, "How it is."),
-            Property("peerAddress", .string(), required: true, "Where other nodes reach it."),
-            Property("apiAddress", .string(), required: true, "Where clients reach it."),
+            Property("status", .string(values: ["up", "down", "unknown"]), required: true, "Whether it answers."),
+            Property("peerAddress", .string(), required: true, "Its address for other nodes."),
+            Property("apiAddress", .string(), required: true, "Its address for clients."),
             Property("version", .string(), required: true, "Version of its program."),
-            Property("matchIndex", revision, "How far its log is the leader's, if the leader answers."),
-            Property("lastContactSeconds", .number, "Since the leader heard of it, if the leader answers."),
+            Property("matchIndex", revision, "Last entry that matches the leader's log, if the leader answers."),
+            Property("lastContactSeconds", .number, "Age of its last message to the leader, if the leader answers."),
             Property(
                 "gossip", .string(values: ["alive", "suspect", "dead", "left"]),
-                "How the node that answers hears it by gossip; nothing of itself."),
-            Property("gossipSeconds", .number, "Since when that is so."),
-            Property("replication", .string(), "How replication to it goes, if the leader answers."),
+                "Its state in gossip; absent for the responding node."),
+            Property("gossipSeconds", .number, "Age of that state."),
+            Property("replication", .string(), "State of log replication, if the leader answers."),
             Property("problem", .string(), "Why the node that answers does not reach it."),
-            Property("certificateExpires", .string(), required: true, "When its certificate ends."),
+            Property("certificateExpires", .string(), required: true, "Expiry of its certificate."),
         ])
     static let cluster = Schema.named(
         "Cluster",
@@ -230,24 +230,24 @@ enum Schemas {
             Property("name", .string(), required: true, "Its name."),
             Property("node", .string(), required: true, "The node that answers."),
             Property("leader", .string(), "The leader's name."),
-            Property("term", revision, required: true, "The term of the agreement."),
+            Property("term", revision, required: true, "The Raft term."),
             Property("lastIndex", revision, required: true, "The last entry of this node's log."),
             Property("firstIndex", revision, required: true, "The first entry that the log still has."),
-            Property("commitIndex", revision, required: true, "Entries up to here are agreed on."),
+            Property("commitIndex", revision, required: true, "The last committed entry."),
             Property("appliedIndex", revision, required: true, "The last entry in this node's state."),
             Property("revision", revision, required: true, "The revision of the topology."),
-            Property("digest", .string(), required: true, "The sum of this node's state."),
+            Property("digest", .string(), required: true, "The digest of this node's state."),
             Property("isChanging", .boolean, required: true, "Whether voters are changing."),
             Property("failureTolerance", .integer(0...1000), required: true, "How many voters may fail."),
             Property("writeMedianMilliseconds", .number, "Median of the latest writes to the log."),
             Property("writeP99Milliseconds", .number, "Their 99th percentile."),
-            Property("leaderlessSeconds", .number, "Since a leader was heard of, when there is none."),
+            Property("leaderlessSeconds", .number, "Time without a leader."),
             Property("droppedFrames", revision, required: true, "Frames to other nodes that were dropped."),
             Property("refusedConnections", revision, required: true, "Connections that were refused or turned away."),
             Property("refusals", .array(.string()), required: true, "Why connections were refused lately."),
-            Property("alarms", .array(.string()), required: true, "What an operator should look at."),
-            Property("format", .integer(1...255), "The latest format of what the cluster logs."),
-            Property("upgrade", .string(), "What is left of an upgrade; missing when it is finished."),
+            Property("alarms", .array(.string()), required: true, "Problems that need an operator."),
+            Property("format", .integer(1...255), "Newest command format that the cluster logs."),
+            Property("upgrade", .string(), "Remaining steps of an upgrade; missing when it is finished."),
             Property("nodes", .array(node), required: true, "The nodes, by name."),
         ])
 }

@@ -59,9 +59,9 @@ struct ReportTests {
         let expected =
             page.components(separatedBy: "\n## ")[0] + section("selvage datapath", PacketCounts.counters)
             + section("selvage state peers", ReplicationCounts.counters)
-        if getenv("SELVAGE_WRITE_DOCS") != nil {
+        if getenv("SELVAGE_WRITE_REFERENCE") != nil {
             return try expected.write(to: file, atomically: true, encoding: .utf8)
         }
-        #expect(page == expected, "update it: SELVAGE_WRITE_DOCS=1 make unit ONLY=ReportTests")
+        #expect(page == expected, "update it: SELVAGE_WRITE_REFERENCE=1 make unit ONLY=ReportTests")
     }
 }
