@@ -62,6 +62,6 @@ struct ReportTests {
         if getenv("SELVAGE_WRITE_REFERENCE") != nil {
             return try expected.write(to: file, atomically: true, encoding: .utf8)
         }
-        #expect(page == expected, "update it: SELVAGE_WRITE_REFERENCE=1 make unit ONLY=ReportTests")
+        #expect(page == expected, "update it: make reference")
     }
 }
