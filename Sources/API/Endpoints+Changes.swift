@@ -96,9 +96,7 @@ struct ChangeEndpoints {
         ) { [node] call in
             // Refuse viewers before parsing the manifest.
             if case .viewer? = call.caller.role { try call.mayWrite(nil) }
-            guard let text = String(validating: call.body.readableBytesView, as: UTF8.self) else {
-                throw APIError.badRequest("the manifest is not text")
-            }
+            let text = ManifestFile.text(of: call.body.withUnsafeReadableBytes { Array($0) })
             let dryRun = try call.flag("dryRun") || call.flag("dry-run")
             let keep = try call.flag("keep")
             // Plan again if the topology changed before the commit.

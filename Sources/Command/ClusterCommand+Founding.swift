@@ -141,13 +141,14 @@ extension ClusterCommand {
             let directory = NodeDirectory(node.data)
             // Don't touch the daemon of an existing node.
             guard let file = directory.underlayFile(underlay), !directory.isInUse else { return try await body(nil) }
-            let plan = try ManifestReader.readUnderlay(path: file)
+            let text = try ManifestFile.text(at: file)
+            let plan = try ManifestReader.readUnderlay(text, file: file)
             try directory.create()
             do {
                 let daemon = try UnderlayDaemon(plan, directory: directory.underlay) { print($0) }
                 defer { daemon.close() }
                 let value = try await body(daemon)
-                if let underlay { try directory.keepUnderlay(try String(contentsOfFile: underlay, encoding: .utf8)) }
+                if underlay != nil { try directory.keepUnderlay(text) }
                 return value
             } catch {
                 UnderlayDaemon.end(directory: directory.underlay) { _ in }

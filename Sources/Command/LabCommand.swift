@@ -139,8 +139,9 @@ struct LabCommand: AsyncParsableCommand {
 
         mutating func run() throws {
             let lab = try Lab.running(options.name)
-            _ = try ManifestReader.read(path: file)
-            _ = try lab.ask(.apply(text: try String(contentsOfFile: file, encoding: .utf8), file: file))
+            let text = try ManifestFile.text(at: file)
+            _ = try ManifestReader.read(text, file: file)
+            _ = try lab.ask(.apply(text: text, file: file))
             print("applied")
         }
     }

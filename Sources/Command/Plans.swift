@@ -1,21 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Foundation
+import Manifest
 
 /// Applies a manifest or plans its changes, and prints them.
 enum Plans {
     static func ask(
         _ client: ClientOptions, _ file: String, dryRun: Bool, keep: Bool, _ more: [(String, String)]
     ) async throws -> PlanAnswer {
-        let data: Data
-        if file == "-" {
-            data = try FileHandle.standardInput.readToEnd() ?? Data()
-        } else {
-            guard let content = FileManager.default.contents(atPath: file) else {
-                throw Complaint("\(file): the file can't be read\n    check that it is there and that you may read it")
-            }
-            data = content
-        }
+        let data = try ManifestFile.text(at: file).utf8
         var query = more + [("file", file == "-" ? "standard input" : file)]
         if dryRun { query.append(("dryRun", "true")) }
         if keep { query.append(("keep", "true")) }

@@ -30,6 +30,9 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
             }
             var mistake: Mistake?
             do { if let parsed = try parse(text, scope) { return parsed } } catch { mistake = error as? Mistake }
+            for other in scope.reading.dialect == .manifest ? respellings(of: text) : [] {
+                if let parsed = try? parse(other, scope) { return parsed }
+            }
             let reason = mistake.map { "\"\(text)\" \($0.reason)" } ?? "is \"\(text)\""
             scope.mistake(value, "\(scope.key) \(reason)", mistake?.remedy ?? "use \(syntax)")
             return nil
@@ -82,7 +85,7 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
     /// Also accepts a word that stands for a special value.
     package func or(_ word: String, _ special: T) -> Form where T: Equatable {
         Form(
-            "\(syntax), or \(word)", schema, read: { $0.text == word ? special : read($0, $1) },
+            "\(syntax), or \(word)", schema, read: { $0.text?.lowercased() == word ? special : read($0, $1) },
             write: { $0 == special ? .string(word) : write($0, $1) })
     }
 

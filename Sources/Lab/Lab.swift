@@ -38,7 +38,8 @@ package struct Lab: Sendable {
 
     /// Starts a lab and returns when it is ready.
     package static func up(file: String, name: String) throws -> Lab {
-        let manifest = try ManifestReader.read(path: file)
+        let text = try ManifestFile.text(at: file)
+        let manifest = try ManifestReader.read(text, file: file)
         guard manifest.lab != nil else {
             throw LabError(
                 "\(file): has no lab part", "add lab: with hosts and machines; cluster-examples/hello.yaml shows how")
@@ -51,7 +52,7 @@ package struct Lab: Sendable {
         }
         lab.directory.remove()
         try lab.directory.create()
-        try String(contentsOfFile: file, encoding: .utf8).write(
+        try text.write(
             toFile: lab.directory.manifest, atomically: true, encoding: .utf8)
         do {
             try lab.begin(file)

@@ -55,13 +55,38 @@ extension Reading {
     func mistake(_ problem: Problem) { mistake(nil, problem.object, problem.reason, problem.remedy) }
 
     /// Throws the mistakes so far, if there are any.
-    func check(_ file: String) throws(ManifestError) {
+    func check(_ file: String, _ text: String) throws(ManifestError) {
         if mistakes.isEmpty { return }
         let items = mistakes.map {
             ManifestError.Item($0.reason, $0.remedy, of: $0.object, at: $0.position)
         }
         throw ManifestError(
             file: file,
-            items: Array(items.sorted { ($0.line, $0.column) < ($1.line, $1.column) }.prefix(ManifestLimits.mistakes)))
+            items: Array(items.sorted { ($0.line, $0.column) < ($1.line, $1.column) }.prefix(ManifestLimits.mistakes))
+        ).explained(by: text)
+    }
+}
+
+extension ManifestError {
+    /// Adds causes that are hard to see in the lines of the mistakes.
+    func explained(by text: String) -> ManifestError {
+        let lines = text.split(omittingEmptySubsequences: false) { $0.isNewline }
+        var error = self
+        for (index, item) in items.enumerated() where lines.indices.contains(item.line - 1) {
+            let line = lines[item.line - 1].prefix(1000).prefix { $0 != "#" }
+            let isSyntax = item.reason.hasPrefix("not YAML")
+            if isSyntax, line.prefix(while: \.isWhitespace).contains("\t") {
+                error.items[index].remedy = "a tab indents line \(item.line): use spaces"
+            } else if let odd = line.unicodeScalars.first(where: {
+                !$0.isASCII && !$0.properties.isAlphabetic && $0 != "\u{fffd}"
+            }) {
+                let name = odd.properties.name?.lowercased() ?? "special character"
+                error.items[index].remedy +=
+                    "; line \(item.line) has a \(name), U+\(String(odd.value | 0x10000, radix: 16, uppercase: true).suffix(odd.value > 0xffff ? 6 : 4)): type it again"
+            } else if isSyntax, line.contains("::") {
+                error.items[index].remedy = "put IPv6 addresses in quotes"
+            }
+        }
+        return error
     }
 }

@@ -32,14 +32,14 @@ package struct ManifestReader {
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
         reader.readRoot(try YAMLReader.parse(text, file: file, isBounded: isBounded), includesLab)
-        try reader.yaml.check(file)
+        try reader.yaml.check(file, text)
         let problems = reader.topology.problems(
             besideOwnedPortsOf: known, tenants: reader.tenants.filter { author == nil || $0 == author },
             deletes: deletes)
         for problem in reader.topology.unknownNames(besides: known) + problems {
             reader.yaml.mistake(problem)
         }
-        try reader.yaml.check(file)
+        try reader.yaml.check(file, text)
         // A cluster assigns keys itself.
         if known.revision == 0 { TunnelKeys.assign(&reader.topology) }
         return Manifest(
@@ -54,7 +54,7 @@ package struct ManifestReader {
         if plan.read(try YAMLReader.parse(text, file: file), Scope(reading, "underlay")) {
             plan.problems.forEach(reading.mistake)
         }
-        try reading.check(file)
+        try reading.check(file, text)
         return plan
     }
 

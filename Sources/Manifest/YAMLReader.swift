@@ -6,7 +6,7 @@ import Glibc
 /// Builds a ``Value`` with positions from the events of libyaml.
 ///
 /// Yams' own tree isn't used: it can't bound the expansion of aliases, and doesn't know where a duplicate key stands.
-final class YAMLReader {
+package final class YAMLReader {
     private typealias Failure = ManifestError.Item
     private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
     private let source: UnsafeBufferPointer<UInt8>
@@ -32,13 +32,13 @@ final class YAMLReader {
     /// Reads all documents of a text as one.
     ///
     /// - Parameter isBounded: whether ``ManifestLimits`` hold.
-    static func parse(_ text: String, file: String, isBounded: Bool = true) throws(ManifestError) -> Value {
+    package static func parse(_ text: String, file: String, isBounded: Bool = true) throws(ManifestError) -> Value {
         if isBounded, text.utf8.count > ManifestLimits.bytes { throw .tooLarge(file) }
         do {
             return try Array(text.utf8).withUnsafeBufferPointer { bytes throws(Failure) in
                 try YAMLReader(bytes, limit: isBounded ? ManifestLimits.nodes : .max).documents()
             }
-        } catch { throw ManifestError(file: file, items: [error]) }
+        } catch { throw ManifestError(file: file, items: [error]).explained(by: text) }
     }
 
     private func documents() throws(Failure) -> Value {
@@ -110,7 +110,7 @@ final class YAMLReader {
         return value
     }
 
-    /// Only null and whole numbers get a type here: fields decide about all else, so `no` can be a name.
+    /// Only null, `true`, `false` and whole numbers get a type here: fields decide about all else, so `no` can be a name.
     private func scalar(_ event: yaml_event_t, at position: Value.Position) throws(Failure) -> Value.Content {
         let scalar = event.data.scalar
         let text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
@@ -122,6 +122,7 @@ final class YAMLReader {
         lastScalar = text
         guard scalar.style == YAML_PLAIN_SCALAR_STYLE else { return .string(text) }
         if text.isEmpty || text == "~" || text == "null" { return .null }
+        if let flag = Bool(text) { return .boolean(flag) }
         if isdigit(Int32(scalar.value[scalar.length - 1])) != 0, isalpha(Int32(scalar.value[0])) == 0,
             let number = Int(text), String(number) == text
         {

@@ -24,7 +24,9 @@ extension HealthMonitor: Record, CustomStringConvertible {
         "200, or 200-299", .string(pattern: "^[1-5][0-9]{2}(-[1-5][0-9]{2})?$"), parse: range, write: text)
     /// Seconds, kept as milliseconds.
     private static let seconds = Form<UInt32>.scalar("0.1 to 3600 seconds", .number) { text, _ in
-        guard let seconds = Double(text), let time = UInt32(exactly: (seconds * 1000).rounded()) else { return nil }
+        guard let seconds = Double(text) ?? milliseconds(in: text).map({ Double($0) / 1000 }),
+            let time = UInt32(exactly: (seconds * 1000).rounded())
+        else { return nil }
         return times.contains(time) ? time : nil
     } write: { time, _ in
         time % 1000 == 0 ? .integer(Int(time) / 1000) : Value(.number(Double(time) / 1000))

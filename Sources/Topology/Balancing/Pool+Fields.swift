@@ -32,7 +32,7 @@ extension Pool: TenantObject {
     package static let fields: [Field] = [
         Field("algorithm", \.algorithm, .choice, "Choice of a member for a new connection").always(),
         Field(
-            "persistence", \.persistence, .optional(.number(1...longestPersistence)),
+            "persistence", \.persistence, .optional(.seconds(1...longestPersistence)),
             "Seconds that a client returns to its member"
         )
         .planned { [("persistence", $0.persistence.map { "\($0) s" } ?? "")] },

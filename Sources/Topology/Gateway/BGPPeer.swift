@@ -156,7 +156,7 @@ extension BGPPeer: Record {
         Field("far", \.isFar, .flag, "The peer is behind other routers"),
         Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5").secret(
             "hidden"),
-        Field("hold", \.hold, .number(holdTimes), "Hold time in seconds"),
+        Field("hold", \.hold, .seconds(holdTimes), "Hold time in seconds"),
         Field("bfd", \.liveness, bfd, "10 to 60000 ms (from 50 with `frr`), 2 to 50 missed. Not for `far` peers"),
         Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a daemon restarts"),
         Field("accept", \.accepted, matches, "Routes that are taken").usually("all"),
@@ -178,10 +178,10 @@ extension BGPPeer: Record {
     private static let bfd = Form<Liveness?>("true, false, milliseconds, or [milliseconds, count]", .any) {
         value, scope in
         var liveness = Liveness()
-        if let isOn = value.text.flatMap(Bool.init) { return .some(isOn ? liveness : nil) }
+        if let isOn = Reading(scope.reading.dialect).read(.flag, value, "", "") { return .some(isOn ? liveness : nil) }
         let items = value.items
-        guard items.count <= 2, let interval = items.first?.text.flatMap({ UInt32($0) }),
-            Liveness.intervals.contains(interval)
+        guard items.count <= 2,
+            let interval = Reading(scope.reading.dialect).read(.milliseconds(Liveness.intervals), items.first, "", "")
         else {
             scope.mistake(
                 value, "bfd is \(value.words())",

@@ -80,8 +80,11 @@ extension BGPSpeaker: Record {
         Field("announce", \.announced, .list(announcement), "Networks to announce; 1024 at most"),
         Field("maxPaths", \.maxPaths, .number(pathCounts), "Equal routes of one uplink"),
         Field("near", \.prefersNear, .flag, "Hosts with uplinks prefer their own"),
-        Field("patience", \.patience, .number(patienceTimes), "Milliseconds that a host announces when it is cut off"),
-        Field("leaderless", \.leaderless, .number(patienceTimes), "Milliseconds that it announces without a leader"),
+        Field(
+            "patience", \.patience, .milliseconds(patienceTimes),
+            "Milliseconds that a host announces when it is cut off"),
+        Field(
+            "leaderless", \.leaderless, .milliseconds(patienceTimes), "Milliseconds that it announces without a leader"),
     ]
 
     private static let identifiers = Form<IPv4Address>.described("an IPv4 address") {

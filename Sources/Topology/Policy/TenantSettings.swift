@@ -64,7 +64,7 @@ extension TenantSettings: OperatorObject {
         .written { $1 == .api || !$0.limits.isEmpty || $0.lifetimes.isEmpty }.planned { $0.lines("limits", unit: "") },
         Field(
             "lifetimes", \.lifetimes,
-            .dictionary(.choice, .number(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
+            .dictionary(.choice, .seconds(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
             "Seconds that a connection is kept after its last packet"
         )
         .always(in: .api).planned { $0.lines("lifetimes", unit: " s") },

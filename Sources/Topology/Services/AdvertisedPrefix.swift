@@ -38,7 +38,7 @@ extension AdvertisedPrefix: Record {
         Field("dns", \.nameServers, .list(.address), "IPv6 name servers; 8 at most").usually("the bridge's `dns`"),
         Field("search", \.search, .list(.domain), "Search domains; 8 at most").usually("the bridge's `dns`"),
         Field("mtu", \.mtu, .optional(.number(1280...65_535)), "MTU of the machines").usually("what tunnels leave"),
-        Field("lifetime", \.lifetime, .number(lifetimes), "Seconds that addresses last"),
+        Field("lifetime", \.lifetime, .seconds(lifetimes), "Seconds that addresses last"),
     ]
 
     private static func networks(_ scope: Scope) -> [Prefix] {

@@ -16,7 +16,7 @@ extension DHCPSubnet: Record {
         Field("search", \.search, .list(.domain), "Search domains; 16 at most"),
         Field("ntp", \.timeServers, .list(.address), "Time servers; 16 at most"),
         Field("mtu", \.mtu, .optional(.number(576...9000)), "IPv4: MTU of the machines").usually("what tunnels leave"),
-        Field("lease", \.lease, .number(leases), "Seconds that a lease lasts"),
+        Field("lease", \.lease, .seconds(leases), "Seconds that a lease lasts"),
         Field("routes", \.routes, .list(route), "IPv4: further routes; 16 at most"),
         Field("bootFile", \.bootFile, .optional(file), "Network boot: a file, for IPv6 a URL"),
         Field("bootServer", \.bootServer, .optional(.address), "Network boot by IPv4: the server"),

@@ -105,9 +105,9 @@ extension Mirror: TenantObject {
         Field("limit", \.limit, .optional(.limit).or("0", nil), "Limit for all copies of one host; 0: none")
             .planned { [("limit", $0.limit?.text ?? "")] },
         Field("sample", \.sample, .optional(.number(samples)), "One of so many packets").usually("1; 100 with `ipfix`"),
-        Field("idle", \.times.idle, .number(RecordTimes.range), "`ipfix`: seconds until a silent flow is reported")
+        Field("idle", \.times.idle, .seconds(RecordTimes.range), "`ipfix`: seconds until a silent flow is reported")
             .written { $1 == .api ? $0.target.isRecord : $0.times.idle != RecordTimes().idle },
-        Field("active", \.times.active, .number(RecordTimes.range), "`ipfix`: seconds until a busy flow is reported")
+        Field("active", \.times.active, .seconds(RecordTimes.range), "`ipfix`: seconds until a busy flow is reported")
             .written { $1 == .api ? $0.target.isRecord : $0.times.active != RecordTimes().active },
         Field("match", \.conditions, .records(), "One has to hold; 64 at most, without `state` and `direction`")
             .usually("all packets").planned {

@@ -32,7 +32,7 @@ extension NameService: Record {
         Field("forward", \.resolvers, .list(.address), "Servers for other names; 4 at most").changed(by: .operatorsSet),
         Field("server", \.servers, .list(.address), "Addresses that answer, one in each network; 4 at most").usually(
             "the router's"),
-        Field("ttl", \.lifetime, .number(lifetimes), "Seconds that answers may be cached"),
+        Field("ttl", \.lifetime, .seconds(lifetimes), "Seconds that answers may be cached"),
     ]
 
     package mutating func finish(_ given: Value, _ scope: Scope) {

@@ -72,17 +72,13 @@ extension PortQuality: Record {
         ).needs(name).usually("0.1 s of the rate, at least 1M")
     }
 
+    /// Reads bits per second (base 1000) or bytes (base 1024). `bps` isn't a unit: `tc` means bytes by it, others bits.
     fileprivate static func number(_ text: String, _ base: UInt64) -> UInt64? {
-        let powers: [Character: Int] = ["k": 1, "K": 1, "M": 2, "G": 3]
-        let power = text.last.flatMap { powers[$0] }
-        guard let number = UInt64(power == nil ? text : String(text.dropLast())) else { return nil }
-        var result = number
-        for _ in 0..<(power ?? 0) {
-            let (next, isOver) = result.multipliedReportingOverflow(by: base)
-            if isOver { return nil }
-            result = next
-        }
-        return result
+        let suffix = (base == 1000 ? ["bit/s", "bit"] : ["iB", "B"]).first(where: text.hasSuffix) ?? ""
+        let (mega, giga) = (base * base, base * base * base)
+        return quantity(
+            String(text.dropLast(suffix.count)),
+            units: ["": 1, "k": base, "K": base, "m": mega, "M": mega, "g": giga, "G": giga])
     }
 
     fileprivate static func text(_ number: UInt64, _ base: UInt64) -> String {
