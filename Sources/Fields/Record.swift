@@ -87,9 +87,8 @@ extension Record {
 
     /// The differences from an older record in words, as in `mtu: 1500 -> 9000`.
     package func changes(from old: Self) -> [String] {
-        let (before, after) = (
-            Self.plannedFields.flatMap { $0.lines(old) }, Self.plannedFields.flatMap { $0.lines(self) }
-        )
+        let whole = Self.plannedFields.filter { $0.items == nil }
+        let (before, after) = (whole.flatMap { $0.lines(old) }, whole.flatMap { $0.lines(self) })
         let (texts, labels) = (
             Dictionary(before.map { ($0.label, $0.text) }) { first, _ in first }, Set(after.map { $0.label })
         )
@@ -100,8 +99,15 @@ extension Record {
             }
             return was == now ? nil : "\(label): \(show(was)) -> \(show(now))"
         }
-        return after.compactMap { change($0.label, texts[$0.label], $0.text) }
-            + before.filter { !labels.contains($0.label) }.compactMap { change($0.label, $0.text, nil) }
+        var changes = after.compactMap { change($0.label, texts[$0.label], $0.text) }
+        changes += before.filter { !labels.contains($0.label) }.compactMap { change($0.label, $0.text, nil) }
+        for field in Self.fields {
+            guard let items = field.items else { continue }
+            let (was, now) = (Set(items(old)), Set(items(self)))
+            changes += was.subtracting(now).sorted().map { "\(field.key.name): - \($0)" }
+            changes += now.subtracting(was).sorted().map { "\(field.key.name): + \($0)" }
+        }
+        return changes
     }
 
     /// The labels of the record's lines in plans, in order.

@@ -19,6 +19,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     private var writing: ((Root, Dialect) -> Bool)?
     package private(set) var applies: (Root) -> Bool = { _ in true }
     private(set) var isSummarized = true
+    /// The items of a long list in words, if plans show them one by one.
+    private(set) var items: ((Root) -> [String])?
     private let assign: (inout Root, Value, Scope) -> Void
     private var label: String?
     private var needed: String?
@@ -121,6 +123,13 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func labeled(_ label: String) -> Self { with { $0.label = label } }
     /// Replaces the field's line in plans, for example by a line for each item.
     package func planned(_ lines: @escaping (Root) -> [Line]) -> Self { with { $0.lines = lines } }
+    /// For long lists without an order: plans show only the items that come and go.
+    package func itemized(_ items: @escaping (Root) -> [String]) -> Self {
+        with { $0.items = items }.planned { [name = key.name] root in
+            let all = items(root)
+            return [(name, all.prefix(8).joined(separator: "; ") + (all.count > 8 ? "; \(all.count - 8) more" : ""))]
+        }
+    }
     /// Leaves the field out of plans, where the line of another field covers it.
     package func unplanned() -> Self { planned { _ in [] } }
     /// Leaves the field out of the summary of a new object.

@@ -29,7 +29,7 @@ extension Router: TenantObject {
     package static let fields: [Field] = [
         Field("enabled", \.isEnabled, .flag, "A disabled router rejects all packets").always(in: .api),
         Field("routes", \.routes, .records(), "Static routes; 10,000 at most").labeled("route").always(in: .api)
-            .planned { [("routes", $0.routes.map(\.description).sorted().joined(separator: "; "))] },
+            .itemized { $0.routes.map(\.description).sorted() },
         Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets before routing").naming("chain"),
         Field("outbound", \.filters.outbound, .optional(.name), "Chain for routed packets").naming("chain"),
         Field("nat", \.translation.rules, .records(), "NAT rules, in order").labeled("nat rule")

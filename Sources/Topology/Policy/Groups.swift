@@ -37,7 +37,9 @@ extension AddressGroup: TenantObject {
     package static let spelling = Spelling(body: "addresses")
     package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
     package static let fields: [Field] = [
-        Field("addresses", \.members, .set(.addressOrNetwork), "The members; 65,536 at most").always()
+        Field("addresses", \.members, .set(.addressOrNetwork), "The members; 65,536 at most").always().itemized {
+            $0.members.sorted().map(\.description)
+        }
     ]
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
