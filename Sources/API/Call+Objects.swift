@@ -22,7 +22,9 @@ extension Call {
         var object = try reading {
             TopologyObject(key, from: value, $0, in: topology, besides: ["name", "created", "revision"])
         }
-        object.keepRecords(of: topology[key], isMoving: try flag("moves"))
+        let old = topology[key]
+        object.keepSecrets(of: old)
+        object.keepRecords(of: old, isMoving: try flag("moves"))
         try mayChange(key, to: object, topology)
         return object
     }
@@ -49,7 +51,7 @@ extension Call {
 extension Caller {
     /// The only tenant that the caller may see; `nil`: all.
     var tenant: String? { if case .tenant(let name)? = role { name } else { nil } }
-    var seesSecrets: Bool { role != .viewer }
+    var seesSecrets: Bool { role == .operator }
 
     /// An object as this caller sees it.
     func json(_ object: TopologyObject, _ version: ClusterState.Version?) -> Value {

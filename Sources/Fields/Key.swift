@@ -21,6 +21,8 @@ package struct Key: Sendable {
     package var inner: [Key]
     /// The default in words.
     package var usual: String
+    /// Whether only operators see this field, or one inside it.
+    var hasSecrets: Bool
     package var dialects = Dialect.allCases
     package var requiredIn: [Dialect] = []
     /// Whether manifests have the inner keys in place of this one.

@@ -68,6 +68,11 @@ extension Record {
         return Value(.object(members))
     }
 
+    /// Restores the secrets that were hidden from the author of this record.
+    package mutating func keepSecrets(of old: Self) {
+        for field in Self.fields { field.keepSecrets(of: old, in: &self) }
+    }
+
     /// The record on one line, without the key that names it.
     package func words(without key: String) -> String {
         var value = value(.manifest)
@@ -130,7 +135,7 @@ package struct Spelling: Sendable {
     var manifest: Values
     var api: Values
     var short: String?
-    var body: String?
+    package private(set) var body: String?
 
     package static let lists = Spelling(manifest: .lists, api: .lists)
 

@@ -22,6 +22,7 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     /// The items of a long list in words, if plans show them one by one.
     private(set) var items: ((Root) -> [String])?
     private let assign: (inout Root, Value, Scope) -> Void
+    private let copy: (inout Root, Root) -> Void
     private var label: String?
     private var needed: String?
     private var excluded: [String] = []
@@ -34,10 +35,11 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
         let usual = get(.blank)
         key = Key(
             name: name, apiName: name, help: help, syntax: form.syntax, schema: form.schema, inner: form.keys,
-            usual: form.write(usual, .manifest).words())
+            usual: form.write(usual, .manifest).words(), hasSecrets: form.keys.contains { $0.hasSecrets })
         isSet = { get($0) != usual }
         write = { form.write(get($0), $1) }
         lines = { [(name, form.write(get($0), .manifest).words())] }
+        copy = { set(&$0, get($1)) }
         assign = { root, value, scope in if let read = form.read(value, scope) { set(&root, read) } }
     }
 
@@ -80,6 +82,13 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
         assign(&root, value, inner)
     }
 
+    /// Keeps the old value if the new one is the old one with its secrets hidden.
+    func keepSecrets(of old: Root, in root: inout Root) {
+        if key.hasSecrets, isSet(old), write(root, .api) == write(old, Style(.api, hidesSecrets: true)) {
+            copy(&root, old)
+        }
+    }
+
     private func with(_ change: (RecordField) -> Void) -> Self {
         change(self)
         return self
@@ -103,7 +112,9 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.
     package func secret(_ placeholder: String) -> Self {
-        with { $0.write = { [write] in $1.hidesSecrets ? .string(placeholder) : write($0, $1) } }
+        with { $0.key.hasSecrets = true }.with {
+            $0.write = { [write] in $1.hidesSecrets ? .string(placeholder) : write($0, $1) }
+        }
     }
 
     // MARK: - Spelling

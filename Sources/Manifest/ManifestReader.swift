@@ -10,6 +10,7 @@ package struct ManifestReader {
     var others: Set<ObjectKey> = []
     private var tenants: Set<String> = []
     private var running = RunningState()
+    private var surroundings = Surroundings(of: [], in: nil, author: nil)
     /// The cluster's topology, if the manifest's tenants lose the objects that it doesn't have.
     private var endangered = Topology()
     /// Devices with their values. Their links are made when all devices are known.
@@ -24,21 +25,26 @@ package struct ManifestReader {
     ///   - isBounded: whether ``ManifestLimits`` hold; not for a node's own export.
     ///   - deletes: whether the manifest's tenants lose their other objects. An empty section that would delete some is refused.
     ///   - author: the only tenant whose objects errors may name; `nil`: all.
+    ///   - assumesCluster: whether hosts and other tenants' objects count as existing, for checks without a cluster.
     package static func read(
         _ text: String, file: String, known: Topology = Topology(), includesLab: Bool = true, isBounded: Bool = true,
-        deletes: Bool = false, author: String? = nil
+        deletes: Bool = false, author: String? = nil, assumesCluster: Bool = false
     ) throws(ManifestError) -> Manifest {
         var reader = ManifestReader()
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
-        reader.readRoot(try YAMLReader.parse(text, file: file, isBounded: isBounded), includesLab)
+        let root = try YAMLReader.parse(text, file: file, isBounded: isBounded)
+        // A lab has only the tenants of its manifest.
+        let cluster = includesLab && root["lab"] != nil ? Topology() : assumesCluster ? nil : known
+        reader.surroundings = Surroundings(
+            of: Set(root["tenants"]?.members.map(\.key) ?? []), in: cluster, author: author)
+        reader.readRoot(root, includesLab)
         try reader.yaml.check(file, text)
-        let problems = reader.topology.problems(
-            besideOwnedPortsOf: known, tenants: reader.tenants.filter { author == nil || $0 == author },
-            deletes: deletes)
-        for problem in reader.topology.unknownNames(besides: known) + problems {
-            reader.yaml.mistake(problem)
+        let own = reader.tenants.filter { author == nil || $0 == author }
+        let problems = reader.surroundings.check(&reader.topology) {
+            $0.unknownNames(besides: known) + $0.problems(besideOwnedPortsOf: known, tenants: own, deletes: deletes)
         }
+        problems.forEach(reader.yaml.mistake)
         try reader.yaml.check(file, text)
         // A cluster assigns keys itself.
         if known.revision == 0 { TunnelKeys.assign(&reader.topology) }
@@ -153,8 +159,9 @@ package struct ManifestReader {
     private mutating func readLinks() {
         for (device, value) in devices {
             for item in value["links"]?.items ?? [] {
+                surroundings.lend(endOf: item, to: &topology)
                 for end in Link.read(item, of: device, in: topology, yaml)
-                where yaml.name(end.key.ownName, item, end.kind.words) { add(end, at: item) }
+                where yaml.name(end.key.ownName, item, end.kind.words) { add(surroundings.completed(end), at: item) }
             }
         }
         // Only now is it known which ports go: the other device may have the link.

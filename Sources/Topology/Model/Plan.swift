@@ -50,6 +50,7 @@ package struct Plan: Sendable, Equatable {
             guard var after = wanted[key] else { continue }
             let before = current[key]
             after.content.assignedKey = before?.content.assignedKey ?? 0
+            after.keepSecrets(of: before)
             running?.merge(before, into: &after, isRecorded: isRecorded)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {
                 port.keepMAC(of: old)

@@ -42,6 +42,12 @@ package struct TopologyObject: Sendable, Equatable {
         return write(content)
     }
 
+    /// See ``Record/keepSecrets(of:)``.
+    package mutating func keepSecrets(of old: TopologyObject?) {
+        func keep<T: ObjectType>(_ new: inout T) { if let old = old?.as(T.self) { new.keepSecrets(of: old) } }
+        keep(&content)
+    }
+
     /// Describes a change from `old` that only operators may make; `nil` if the object's tenant may make it.
     package func reservedChange(from old: TopologyObject?) -> String? {
         func find<T: ObjectType>(_ new: T) -> String? {

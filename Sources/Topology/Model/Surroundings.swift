@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+
+/// Devices and ports of other tenants that a manifest names. They join its topology while it is checked, and leave it afterwards.
+package struct Surroundings {
+    /// `nil`: there is no cluster to ask, and all that the manifest names is assumed to exist.
+    private let cluster: Topology?
+    private let tenants: Set<String>
+    private let author: String?
+    private var borrowed: Set<ObjectKey> = []
+    private var assumedPorts: Set<PortPath> = []
+    /// The ports that the author may name: those that it uses already. Errors must not reveal others. `nil`: all.
+    private lazy var visible: Set<PortPath>? = author.flatMap { cluster?.foreignPorts(usedBy: [$0]) }
+
+    /// - Parameter author: the tenant that sends the manifest; `nil` for operators.
+    package init(of tenants: Set<String>, in cluster: Topology?, author: String?) {
+        (self.tenants, self.cluster, self.author) = (tenants, cluster, author)
+    }
+
+    /// Adds the device at the far end of a link.
+    package mutating func lend(endOf link: Value, to topology: inout Topology) {
+        for kind in [Bridge.kind, Router.kind] {
+            guard let key = link[kind.name]?.text.flatMap({ ObjectKey(kind, $0) }), !tenants.contains(key.path.tenant),
+                visible?.contains(where: { $0.device == key.path }) ?? true
+            else { continue }
+            lend(cluster == nil ? TopologyObject(kind.type.init(key)) : cluster?[key], to: &topology)
+        }
+    }
+
+    /// An end of a link, with the settings that its own tenant gave it and that links can't express.
+    package func completed(_ end: TopologyObject) -> TopologyObject {
+        guard let new = end.as(Port.self), !tenants.contains(new.path.device.tenant),
+            var port = cluster?.ports[new.path]
+        else { return end }
+        // A port with another use stays as it is, and the link is refused.
+        if port.peer == new.peer { (port.addresses, port.vlan) = (new.addresses, new.vlan) }
+        return TopologyObject(port)
+    }
+
+    /// Runs checks of the manifest's topology with all that it names, and returns the problems of its own objects.
+    package mutating func check(_ topology: inout Topology, _ checks: (Topology) -> [Problem]) -> [Problem] {
+        for path in topology.foreignPorts(usedBy: tenants) where topology.ports[path] == nil {
+            if cluster == nil { assumedPorts.insert(path) }
+            guard visible?.contains(path) ?? true else { continue }
+            for key in [.port(path), ObjectKey(Bridge.kind, path.device), ObjectKey(Router.kind, path.device)] {
+                lend(cluster?[key], to: &topology)
+            }
+        }
+        if cluster == nil { assumeHosts(&topology) }
+        let others = Set(borrowed.compactMap(\.tenant))
+        let problems = checks(topology).filter { problem in
+            !others.contains { problem.object.hasPrefix($0 + "/") }
+                && !assumedPorts.contains { problem.reason.contains($0.description) }
+        }
+        for key in borrowed { topology[key] = nil }
+        return problems
+    }
+
+    private mutating func assumeHosts(_ topology: inout Topology) {
+        lend(TopologyObject(TunnelZone(name: "default")), to: &topology)
+        for (index, name) in Set(topology.ports.values.compactMap(\.host)).enumerated()
+        where topology.hosts[name]?.tunnelAddresses.isEmpty ?? true {
+            // No real host has an address in 240.0.0.0/4.
+            topology.hosts[name] = topology.host(name, at: "240.0.\(index / 250).\(index % 250 + 1)")
+        }
+    }
+
+    private mutating func lend(_ object: TopologyObject?, to topology: inout Topology) {
+        guard let object, topology[object.key] == nil else { return }
+        topology[object.key] = object
+        borrowed.insert(object.key)
+    }
+}
+
+extension Topology {
+    /// Ports of other tenants that the links, services and mirrors of some tenants lead to.
+    fileprivate func foreignPorts(usedBy tenants: Set<String>) -> Set<PortPath> {
+        var used: [PortPath] = []
+        for port in ports.values where tenants.contains(port.path.device.tenant) {
+            if let peer = port.peer { used.append(peer) }
+            for service in port.services { used += service.ports }
+        }
+        for mirror in mirrors.values where tenants.contains(mirror.path.tenant) {
+            if let port = mirror.target.port { used.append(port) }
+        }
+        return Set(used.filter { !tenants.contains($0.device.tenant) })
+    }
+}
