@@ -22,9 +22,9 @@ let strict: [SwiftSetting] =
 let small =
     strict + [.unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))]
 
-/// For rooms whose lookups lie on the path of a packet: other rooms inline them, as if all were one target. `@inlinable` would
+/// For rooms whose lookups lie on the path of a packet: other rooms inline the small and the generic ones. `@inlinable` would
 /// do the same only if every record and field that a lookup touches were public.
-let inlined = strict + [.unsafeFlags(["-enable-cmo-everything"], .when(configuration: .release))]
+let inlined = strict + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [

@@ -103,6 +103,13 @@ extension Fabric {
         return (own.first { $0.network.contains(other) } ?? own.first { $0.address.family == other.family })?.address
     }
 
+    // A method of the tables that another module calls gets a copy of them all: hundreds of reference counts. So these stay here.
+    @inline(never) package func owns(_ port: PortRecord, _ address: IPAddress) -> Bool { tables.owns(port, address) }
+    @inline(never) package func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
+        tables.isOnLink(address, port)
+    }
+    @inline(never) package func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool { tables.carries(port, vlan) }
+
     /// The bridge port that leads to a declared MAC; -1: the topology doesn't declare the MAC.
     @inline(__always)
     package func station(bridge: Int32, vlan: UInt16, mac: MACAddress) -> Int32 { tables.station(bridge, vlan, mac) }

@@ -140,7 +140,7 @@ extension FabricTables {
 
     /// Whether a port has an address. Ports of routers also have the link-local one of their MAC.
     @inline(__always)
-    package func owns(_ port: PortRecord, _ address: IPAddress) -> Bool {
+    func owns(_ port: PortRecord, _ address: IPAddress) -> Bool {
         for offset in 0..<Int(port.addressCount)
         where addresses[Int(port.addressStart) + offset].address == address { return true }
         return port.isRouter && address == IPAddress(IPv6Address.linkLocal(for: port.mac))
@@ -161,7 +161,7 @@ extension FabricTables {
 
     /// Whether an address is in a network of the port.
     @inline(__always)
-    package func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
+    func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
         for offset in 0..<Int(port.addressCount)
         where addresses[Int(port.addressStart) + offset].network.contains(address) { return true }
         return false
@@ -199,7 +199,7 @@ extension FabricTables {
 
     /// Whether a port carries a VLAN. VLAN 0 is the untagged network.
     @inline(__always)
-    package func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
+    func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool {
         if port.vlan == vlan { return true }
         // The untagged network has no tag on a trunk: only a trunk that has it as its native VLAN carries it.
         if vlan == 0 || port.vlanKind == .access { return false }

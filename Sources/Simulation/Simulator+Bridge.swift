@@ -104,7 +104,7 @@ extension Simulator {
         case .access: return isTagged ? nil : port.vlan
         case .trunk:
             if !isTagged { return port.vlan == PortRecord.noVLAN ? nil : port.vlan }
-            return fabric.tables.carries(port, id) ? id : nil
+            return fabric.carries(port, id) ? id : nil
         }
     }
 
@@ -117,14 +117,19 @@ extension Simulator {
     }
 
     /// Gives the frame the tag with which a port sends a VLAN. False: the port isn't in the VLAN.
+    @inline(__always)
     mutating func setTag(for port: PortRecord, _ vlan: UInt16) -> Bool {
-        guard fabric.bridges[Int(port.device)].isVLANAware else { return true }
+        if !fabric.bridges[Int(port.device)].isVLANAware { return true }
+        return retag(for: port, vlan)
+    }
+
+    private mutating func retag(for port: PortRecord, _ vlan: UInt16) -> Bool {
         switch port.vlanKind {
         case .access:
             guard port.vlan == vlan else { return false }
             setTag(0)
         case .trunk:
-            guard fabric.tables.carries(port, vlan) else { return false }
+            guard fabric.carries(port, vlan) else { return false }
             let isNative = port.vlan == vlan
             if isNative, key.hasVLAN {
                 // Without its outer tag, the frame would get into the VLAN of the inner one.

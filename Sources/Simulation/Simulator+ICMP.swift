@@ -192,7 +192,7 @@ extension Simulator {
         // At an uplink, translations come first: only ICMP that none of them takes is for the daemon.
         if index == ingressPort, port.companion >= 0, !port.isDaemon,
             key.etherType == EtherType.ipv6 ? key.ipProtocol == IPProtocol.icmpv6 : key.ipProtocol == IPProtocol.icmp,
-            fabric.tables.owns(port, destination)
+            fabric.owns(port, destination)
         {
             return hand(to: port, "is for the port itself")
         }

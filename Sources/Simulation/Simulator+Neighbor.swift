@@ -210,9 +210,9 @@ extension Simulator {
 
     /// Whether a router port answers ARP and ND for an address: its own, or a translated one in its networks.
     mutating func answers(for address: IPAddress, at port: PortRecord) -> Bool {
-        if fabric.tables.owns(port, address) { return true }
+        if fabric.owns(port, address) { return true }
         let translation = fabric.routers[Int(port.device)].translation
-        guard translation >= 0, fabric.tables.isOnLink(address, port),
+        guard translation >= 0, fabric.isOnLink(address, port),
             let view = fabric.tables.policy.translations[Int(translation)]
         else { return false }
         return view.pointee.answered.holds(address).isMember
@@ -221,7 +221,7 @@ extension Simulator {
     /// Whether an address may be a neighbor of a port: it is in the port's networks, or a route names it. Providers assign single
     /// addresses with a gateway in another network.
     private mutating func isNeighbor(_ address: IPAddress, of index: Int32, _ port: PortRecord) -> Bool {
-        if fabric.tables.isOnLink(address, port) || address.v6?.isLinkLocal == true { return true }
+        if fabric.isOnLink(address, port) || address.v6?.isLinkLocal == true { return true }
         if fabric.tables.farGateways[index]?.contains(address) == true { return true }
         let router = fabric.routers[Int(port.device)]
         let match = fabric.routing.lookup(address, root: address.family == .ipv6 ? router.root6 : router.root4)

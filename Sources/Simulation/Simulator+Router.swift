@@ -97,15 +97,16 @@ extension Simulator {
         }
         if destination.high >> 48 == 0 { verdict.mask.includeDestination(prefix: 128) }
         let isLinkLocal = top >> 6 == 0xfe80 >> 6 || destination.high >> 54 == 0xfe80 >> 6
-        if isLinkLocal, !fabric.tables.owns(port, destination) {
+        if isLinkLocal, !fabric.owns(port, destination) {
             verdict.mask.includeDestination(prefix: 128)
             return drop(.linkLocal, at: index)
         }
-        if fabric.tables.owns(port, destination), routerND(index, port) { return }
+        if fabric.owns(port, destination), routerND(index, port) { return }
         route(destination, root: router.root6, index, port, router, packet)
     }
 
     /// Whether the packet is a health check of a pool member, or the reply to one.
+    @inline(__always)
     private mutating func isCheck(from port: PortRecord) -> Bool {
         if port.isMonitor { return true }
         // Without translation in this router, the match belongs to another router or packet.

@@ -126,8 +126,8 @@ package struct Verdict: Sendable {
         translations.clear()
         missed.clear()
         edit = nil
-        question = nil
-        nameSegment = nil
+        if case .some = question { question = nil }
+        if case .some = nameSegment { nameSegment = nil }
         rules.clear()
         logs.clear()
         packets.clear()
@@ -146,6 +146,7 @@ extension Array {
     /// one, and most lists of a verdict are shorter.
     @inline(__always)
     fileprivate mutating func clear() {
+        if isEmpty { return }
         if count > 4 { return removeAll(keepingCapacity: true) }
         while !isEmpty { removeLast() }
     }

@@ -241,7 +241,7 @@ class Manifests:
         "peers": {"address": "192.0.2.9", "as": "65001"}, "vips": {"address": "192.0.2.9", "port": "80", "pool": "www"},
         "vxlan": {"vni": "5", "vteps": "192.0.2.9"}, "monitor": {"type": "http"}, "members": {"address": "192.0.2.9"},
         "lab.machines.*": {"host": "h1"}, "outside.routers.*": {"as": "65001"}, "routes": {"to": "10.0.0.0/8"},
-        "links": {"bridge": "acme/web"}, "bridges.*.ports.*": {"trunk": "all"},
+        "links": {"bridge": "acme/web"}, "portGroups": {"name": "g"}, "bridges.*.ports.*": {"trunk": "all"},
     }
     # Values that errors don't list, by the end of a key's path.
     UNLISTED = {"ports.*.trunk": ["all"], "ports.*.native": ["none"], "routes.to": ["default"], ".inverted": ["true", "false"]}

@@ -10,7 +10,7 @@ package enum Dimension: Int, CaseIterable, Sendable {
     /// Reading this dimension, or a later one, limits a flow to single connections.
     package static let firstNarrow = Dimension.destinationPort
 
-    package var bit: UInt16 { 1 << UInt16(rawValue) }
+    package var bit: UInt16 { 1 &<< UInt16(truncatingIfNeeded: rawValue) }
     /// Size of its values in bits; 0 for addresses.
     package var width: Int {
         switch self {

@@ -46,6 +46,7 @@ package struct TrieMatch: Sendable {
     mutating func descend(_ node: TrieNode, _ address: IPAddress) -> Int32 {
         if node.isLeaf { return -1 }
         bits = Int(node.length) + 1
-        return node[address.bit(Int(node.length))]
+        let word = node.length < 64 ? address.high : address.low
+        return (word &<< UInt64(truncatingIfNeeded: node.length)) >> 63 == 0 ? node.child0 : node.child1
     }
 }

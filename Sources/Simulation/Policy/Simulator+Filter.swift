@@ -110,7 +110,7 @@ extension Simulator {
     ) -> Bool {
         for offset in 0..<Int(entry.freeCount)
         where !holds(chain.extras[Int(entry.extraStart) + offset], chain, place) { return false }
-        let wide = entry.dimensions & (Dimension.firstNarrow.bit - 1)
+        let wide = entry.dimensions & (1 &<< UInt16(truncatingIfNeeded: Dimension.firstNarrow.rawValue) &- 1)
         guard narrow(wide & ~read, chain, place, &read, bits, at) else { return false }
         for offset in Int(entry.freeCount)..<Int(entry.extraCount)
         where !holds(chain.extras[Int(entry.extraStart) + offset], chain, place) { return false }
@@ -127,10 +127,14 @@ extension Simulator {
         while left != 0 {
             let number = left.trailingZeroBitCount
             left &= left - 1
-            read |= 1 << UInt16(number)
-            let row = chain.rows + row(number, chain, place) * chain.words
-            for word in at / 64..<chain.words { bits[word] &= row[word] }
-            if bits[at / 64] >> UInt64(at % 64) & 1 == 0 { return false }
+            read |= 1 &<< UInt16(truncatingIfNeeded: number)
+            let row = chain.rows + row(number, chain, place) &* chain.words
+            var word = at >> 6
+            repeat {
+                bits[word] &= row[word]
+                word &+= 1
+            } while word < chain.words
+            if bits[at >> 6] &>> UInt64(truncatingIfNeeded: at) & 1 == 0 { return false }
         }
         return true
     }

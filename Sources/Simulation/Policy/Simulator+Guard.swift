@@ -132,7 +132,7 @@ extension Simulator {
 
     /// Whether a port's machine may send from an address with a MAC.
     private mutating func owns(_ port: PortRecord, _ address: IPAddress, _ mac: MACAddress) -> Bool {
-        if mac == port.mac, fabric.tables.owns(port, address) { return true }
+        if mac == port.mac, fabric.owns(port, address) { return true }
         for offset in 0..<Int(port.allowedCount) {
             let allowed = fabric.tables.allowed[Int(port.allowedStart) + offset]
             if allowed.prefix.contains(address), allowed.mac ?? port.mac == mac { return true }
