@@ -66,6 +66,15 @@ struct Call: Sendable {
         }
     }
 
+    /// The tenant that a request is limited to: by its query, or by the caller's role.
+    var tenant: String? {
+        get throws(APIError) {
+            let tenant = query["tenant"] ?? caller.tenant
+            try mayRead(tenant)
+            return tenant
+        }
+    }
+
     /// Requires read access to a tenant, or to everything for `nil`.
     func mayRead(_ tenant: String?) throws(APIError) {
         switch caller.role {
@@ -73,7 +82,7 @@ struct Call: Sendable {
         case .tenant(let own)?: if tenant == own { return }
         case nil: break
         }
-        throw .init(403, "forbidden", "Permission denied", "\(caller.name) may not see this")
+        throw .init(403, "forbidden", "Permission denied", "\(caller.name) sees only tenant \(caller.tenant ?? "none")")
     }
 
     /// Requires write access to a tenant, or to operator objects for `nil`.
@@ -103,6 +112,12 @@ struct Reply: Sendable {
 
     static let empty = Reply(status: 204, type: "", body: .none)
 
+    static func json(_ value: Value, status: Int = 200, headers: [(String, String)] = []) -> Reply {
+        Reply(
+            status: status, type: "application/json", headers: headers,
+            body: .bytes(value.json.withUnsafeBytes { ByteBuffer(copying: $0) }))
+    }
+
     static func json(_ value: some Encodable, status: Int = 200, headers: [(String, String)] = []) throws -> Reply {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -112,23 +127,28 @@ struct Reply: Sendable {
     }
 
     static func error(_ error: APIError) -> Reply {
+        // Messages quote the request, which may be huge.
+        func short(_ text: String, _ limit: Int = 2000) -> Value {
+            .string(
+                text.utf8.count > limit
+                    ? String(decoding: text.utf8.prefix(limit / 2), as: UTF8.self) + " ... "
+                        + String(decoding: text.utf8.suffix(limit / 2), as: UTF8.self) : text)
+        }
         var members: [String: Value] = [
             "type": .string("urn:selvage:problem:\(error.type)"), "title": .string(error.title),
-            "status": .integer(error.status), "detail": .string(error.detail),
+            "status": .integer(error.status), "detail": short(error.detail, 20_000),
         ]
         if !error.problems.isEmpty {
             members["problems"] = .array(
                 error.problems.map {
-                    ["object": .string($0.object), "reason": .string($0.reason), "remedy": .string($0.remedy)]
+                    ["object": short($0.object), "reason": short($0.reason), "remedy": short($0.remedy)]
                 })
         }
-        var reply =
-            (try? Reply.json(Value.object(members), status: error.status))
-            ?? Reply(status: error.status, type: "", body: .none)
+        var reply = Reply.json(Value.object(members), status: error.status)
         reply.type = "application/problem+json"
         reply.headers = error.headers
         if error.status == 401 { reply.headers.append(("WWW-Authenticate", "Bearer realm=\"selvage\"")) }
-        if error.status == 503 { reply.headers.append(("Retry-After", "1")) }
+        if error.status == 503 || error.status == 429 { reply.headers.append(("Retry-After", "1")) }
         return reply
     }
 }
@@ -148,7 +168,17 @@ struct Endpoint: Sendable {
         case get = "GET"
         case put = "PUT"
         case post = "POST"
+        case patch = "PATCH"
         case delete = "DELETE"
+    }
+
+    /// The computing that a request takes. It decides which thread runs the handler.
+    enum Effort: Sendable {
+        /// Less than a switch of threads costs: runs on the event loop, and must never block.
+        case brief
+        case usual
+        case long
+        case endless
     }
 
     struct Parameter: Sendable {
@@ -186,9 +216,10 @@ struct Endpoint: Sendable {
     var answers: [Answer]
     /// Error statuses besides those common to all requests.
     var problems: [Int] = []
+    /// For a small body.
+    var effort = Effort.usual
     var handle: @Sendable (Call) async throws -> Reply
 
-    var segments: [Substring] { path.split(separator: "/") }
 }
 
 extension Endpoint.Parameter {
@@ -209,4 +240,14 @@ extension Endpoint.Parameter {
     static let ifMatch = Self(
         name: "If-Match", place: .header, schema: .string(pattern: "^(\"[0-9]{1,18}\"|[0-9]{1,18})$"),
         text: "The revision that the object must have; 0: it must not exist.")
+}
+
+extension ByteBuffer {
+    /// Avoids the generic initializer, which this module doesn't specialize.
+    init(copying bytes: UnsafeRawBufferPointer) {
+        self = ByteBufferAllocator().buffer(capacity: bytes.count)
+        writeBytes(bytes)
+    }
+
+    var bytes: [UInt8] { getBytes(at: readerIndex, length: readableBytes) ?? [] }
 }

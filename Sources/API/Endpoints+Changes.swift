@@ -30,6 +30,7 @@ package struct PlanAnswer: Codable, Sendable {
 /// Endpoints for several objects at once, such as transactions and manifests.
 struct ChangeEndpoints {
     let node: any NodeInterface
+    let events = WatchEvents()
 
     var all: [Endpoint] { [transaction, apply, export, watch] }
 
@@ -96,7 +97,7 @@ struct ChangeEndpoints {
         ) { [node] call in
             // Refuse viewers before parsing the manifest.
             if case .viewer? = call.caller.role { try call.mayWrite(nil) }
-            let text = ManifestFile.text(of: call.body.withUnsafeReadableBytes { Array($0) })
+            let text = ManifestFile.text(of: call.body.bytes)
             let dryRun = try call.flag("dryRun") || call.flag("dry-run")
             let keep = try call.flag("keep")
             // Plan again if the topology changed before the commit.
@@ -147,7 +148,8 @@ struct ChangeEndpoints {
                 422, "invalid", "Invalid manifest", "\(error)",
                 problems: error.items.map {
                     Problem(
-                        "\(file):\($0.line):\($0.column): \($0.object)", $0.reason, remedy: $0.remedy)
+                        file + ($0.line > 0 ? ":\($0.line):\($0.column)" : "")
+                            + ($0.object.isEmpty ? "" : ": \($0.object)"), $0.reason, remedy: $0.remedy)
                 })
         }
         var tenants = manifest.tenants
@@ -157,10 +159,13 @@ struct ChangeEndpoints {
             running: isLab ? nil : manifest.running, isRecorded: state.format >= TopologyObject.recordFormat,
             removes: !keep)
         for item in plan.items { try call.mayChange(item.key, to: item.object, state.topology) }
-        let note =
-            manifest.lab == nil || isLab
-            ? nil : "the lab part is for selvage lab: its hosts and machines are ignored here"
-        return (plan, note)
+        var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
+            "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
+        }
+        if manifest.lab != nil {
+            notes.append("the lab part is for selvage lab: its hosts and machines are ignored here")
+        }
+        return (plan, notes.isEmpty || isLab ? nil : notes.joined(separator: "\n"))
     }
 
     private var export: Endpoint {
@@ -172,11 +177,20 @@ struct ChangeEndpoints {
                 .query("managed", .boolean, "Include ports with an owner, as ordinary ports."), .stale,
             ],
             answers: [.init(status: 200, text: "A manifest.", type: "application/yaml", schema: .any)],
-            problems: [503]
+            problems: [404, 503], effort: .long
         ) { [node] call in
-            let tenant = call.query["tenant"]
-            try call.mayRead(tenant)
+            let tenant = try call.tenant
             let state = try await ObjectEndpoints.state(call, node)
+            // An empty export would pass for a backup.
+            if let tenant, call.caller.tenant == nil, case let known = state.topology.tenants, !known.contains(tenant) {
+                throw APIError(
+                    .notFound,
+                    [
+                        Problem(
+                            tenant, "there is no such tenant",
+                            remedy: known.isEmpty ? "the cluster has none yet" : suggestion(tenant, known))
+                    ])
+            }
             let text = ManifestWriter.write(
                 state.topology, tenant: tenant, hidesSecrets: !call.caller.seesSecrets,
                 includesManaged: try call.flag("managed"))

@@ -259,7 +259,7 @@ struct ClusterEndpoints {
                 .init(
                     status: 200, text: "A snapshot.", type: "application/octet-stream",
                     schema: .string(format: "binary"))
-            ], problems: [503]
+            ], problems: [503], effort: .long
         ) { [node] call in
             let state = try await ObjectEndpoints.state(call, node)
             return Reply(

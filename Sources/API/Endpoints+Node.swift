@@ -19,8 +19,8 @@ struct NodeEndpoints {
                 .init(
                     status: 200, text: "The node runs.",
                     schema: .object([.init("status", .string(values: ["ok"]), required: true, "`ok`.")]))
-            ]
-        ) { _ in try .json(["status": "ok"]) }
+            ], effort: .brief
+        ) { _ in .json(["status": "ok"] as Value) }
     }
 
     private var ready: Endpoint {
@@ -34,7 +34,7 @@ struct NodeEndpoints {
             ], problems: [503]
         ) { [node] _ in
             if let reason = await node.whyNotReady() { throw APIError(503, "not-ready", "Not ready", reason) }
-            return try .json(["status": "ready"])
+            return .json(["status": "ready"] as Value)
         }
     }
 

@@ -3,15 +3,6 @@ import Fields
 import Store
 import Topology
 
-/// One page of a list.
-struct Page: Encodable {
-    /// The topology revision of this page.
-    var revision: UInt64
-    var items: [Value]
-    /// The cursor for the next page; `nil` on the last.
-    var next: String?
-}
-
 /// The result of a change.
 package struct ChangeAnswer: Codable, Sendable {
     /// The topology revision after the change.
@@ -39,7 +30,7 @@ struct ObjectEndpoints {
     let node: any NodeInterface
 
     var all: [Endpoint] {
-        ObjectKind.all.flatMap { [list($0), create($0), read($0), replace($0), delete($0)] }
+        ObjectKind.all.flatMap { [list($0), create($0), read($0), replace($0), patch($0), delete($0)] }
     }
 
     /// The state to answer from.
@@ -80,7 +71,8 @@ struct ObjectEndpoints {
         let filters: [Endpoint.Parameter] = [
             .query("tenant", .string(), kind.naming == .plain ? ignored : "Only this tenant's objects."),
             .query(
-                "device", .string(), kind.naming == .ofDevice ? "Only ports of this device, `tenant/device`." : ignored),
+                "device", kind.naming == .ofDevice ? .name(2) : .string(),
+                kind.naming == .ofDevice ? "Only ports of this device, `tenant/device`." : ignored),
             .query("host", .string(), kind.naming == .ofDevice ? "Only ports on this host." : ignored),
         ]
         parameters = filters + parameters
@@ -90,31 +82,26 @@ struct ObjectEndpoints {
             answers: [.init(status: 200, text: "A page.", schema: Schemas.page(kind))], problems: [400, 503]
         ) { [node] call in
             let limit = try call.number("limit", 1...5000) ?? 500
-            if case .tenant(let own)? = call.caller.role, call.query["tenant"] != own {
-                throw APIError(
-                    403, "forbidden", "Permission denied",
-                    "\(call.caller.name) sees tenant \(own) only: set tenant=\(own)")
+            let (tenant, device) = (try call.tenant, call.query["device"])
+            if kind.naming == .ofDevice, let device, DevicePath(device) == nil {
+                throw APIError.badRequest("device is \"\(device)\": write tenant/device")
+            }
+            if let after = call.query["after"], ObjectKey(kind, after) == nil {
+                throw APIError.badRequest("after=\(after): not the name of a \(kind.name)")
             }
             if kind.naming == .plain { try call.mayRead(nil) }
             let state = try await ObjectEndpoints.state(call, node)
-            var keys = state.topology.keys(
-                of: kind, tenant: call.query["tenant"], device: call.query["device"], host: call.query["host"]
-            ).map { (key: $0, name: $0.name) }
-            if let after = call.query["after"] {
-                guard ObjectKey(kind, after) != nil else {
-                    throw APIError(
-                        400, "bad-request", "The request can't be read",
-                        "after=\(after): not the name of a \(kind.name)")
-                }
-                keys.removeAll { $0.name <= after }
+            let keys =
+                kind.layout == .inTenant
+                ? state.topology.tenants.compactMap { ObjectKey(kind, $0) }
+                : state.topology.keys(of: kind, tenant: tenant, device: device, host: call.query["host"])
+            let (page, hasMore) = Topology.page(of: keys, after: call.query["after"] ?? "", limit: limit)
+            let items = page.map {
+                call.caller.json(state.topology[$0] ?? TopologyObject(kind.type.init($0)), state.version(of: $0))
             }
-            let page = keys.sorted { $0.name < $1.name }.prefix(limit).map(\.key)
-            return try .json(
-                Page(
-                    revision: state.topology.revision,
-                    items: page.compactMap { key in
-                        state.topology[key].map { call.caller.json($0, state.version(of: key)) }
-                    }, next: keys.count > limit ? page.last?.name : nil))
+            var answer: Value = ["revision": .integer(Int(state.topology.revision)), "items": .array(items)]
+            if hasMore { answer["next"] = page.last.map { .string($0.name) } }
+            return .json(answer)
         }
     }
 
@@ -132,10 +119,17 @@ struct ObjectEndpoints {
         }
     }
 
+    /// A tenant exists as soon as it has objects, with default settings.
+    private static func find(_ key: ObjectKey, _ topology: Topology) throws(APIError) -> TopologyObject {
+        if let object = topology[key] { return object }
+        guard key.kind.layout == .inTenant, topology.tenants.contains(key.name) else { throw .notFound("\(key)") }
+        return TopologyObject(key.kind.type.init(key))
+    }
+
     private static func reply(
         _ key: ObjectKey, _ state: ClusterState, _ status: Int, _ wait: WaitAnswer? = nil, caller: Caller
     ) throws -> Reply {
-        guard let object = state.topology[key] else { throw APIError.notFound("\(key)") }
+        let object = try find(key, state.topology)
         let version = state.version(of: key)
         var headers = [("ETag", "\"\(version?.modified ?? 0)\"")]
         if status == 201 { headers.append(("Location", "/v1/\(key.kind.plural)/\(key.name)")) }
@@ -144,7 +138,7 @@ struct ObjectEndpoints {
             headers.append(("Selvage-Lagging", wait.lagging.joined(separator: ",")))
             headers.append(("Selvage-Unreachable", wait.unreachable.joined(separator: ",")))
         }
-        return try .json(caller.json(object, version), status: status, headers: headers)
+        return .json(caller.json(object, version), status: status, headers: headers)
     }
 
     // MARK: - Changing
@@ -156,7 +150,7 @@ struct ObjectEndpoints {
             parameters: [.wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [.init(status: 201, text: "Created.", schema: Schemas.object(kind))],
-            problems: [409, 422, 503]
+            problems: [409, 422, 503], effort: .brief
         ) { [node] call in
             let name = call.json["name"]?.text
             guard let name, let key = ObjectKey(kind, name) else {
@@ -182,15 +176,47 @@ struct ObjectEndpoints {
             answers: [
                 .init(status: 200, text: "Saved.", schema: Schemas.object(kind)),
                 .init(status: 201, text: "Created.", schema: Schemas.object(kind)),
-            ], problems: [404, 409, 412, 422, 503]
+            ], problems: [404, 409, 412, 422, 503], effort: .brief
         ) { [node] call in
             let key = try kind.key(call)
-            if let name = call.json["name"]?.text, name != key.name {
-                throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
-            }
+
             let condition = try ObjectEndpoints.condition(key, call)
             let isNew = node.replica.state.version(of: key) == nil
             return try await ObjectEndpoints.put(key, call, condition, isNew ? 201 : 200, node)
+        }
+    }
+
+    private func patch(_ kind: ObjectKind) -> Endpoint {
+        let schema = Schemas.object(kind)
+        return Endpoint(
+            method: .patch, path: kind.path, id: "patch-\(kind.name)", tag: kind.plural,
+            summary: "Change some fields of a \(kind.name) (RFC 7396). `null` restores a default.", access: .known,
+            parameters: replace(kind).parameters, body: .init(type: "application/merge-patch+json", schema: .map(.any)),
+            answers: [.init(status: 200, text: "Saved.", schema: schema)], problems: [404, 409, 412, 422, 503]
+        ) { [node] call in
+            let (key, wanted) = (try kind.key(call), try ObjectEndpoints.condition(try kind.key(call), call))
+            try call.mayWrite(key.tenant)
+            // A misspelled key with `null` would vanish in the merge.
+            _ = try call.reading {
+                $0.members(
+                    call.json, key.label,
+                    known: kind.type.keys.properties.map(\.name) + ["name", "created", "revision"])
+            }
+            var attempts = 16
+            while true {
+                let state = try await ObjectEndpoints.state(call, node)
+                var whole = call
+                whole.json = try ObjectEndpoints.find(key, state.topology).value(patchedBy: call.json)
+                if let problem = schema.problem(whole.json) {
+                    throw APIError.invalid(key.label, problem, "correct the patch")
+                }
+                do {
+                    return try await ObjectEndpoints.put(
+                        key, whole, wanted + [.revision(key, state.version(of: key)?.modified ?? 0)], 200, node)
+                } catch let error as APIError where error.type == "conflict" && wanted.isEmpty && attempts > 0 {
+                    attempts -= 1
+                }
+            }
         }
     }
 
@@ -206,6 +232,9 @@ struct ObjectEndpoints {
         _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], _ status: Int,
         _ node: any NodeInterface
     ) async throws -> Reply {
+        if let name = call.json["name"]?.text, name != key.name {
+            throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
+        }
         let object = try call.object(key, from: call.json, node.replica.state.topology)
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
@@ -219,13 +248,27 @@ struct ObjectEndpoints {
         return try reply(key, node.replica.state, status, waited, caller: call.caller)
     }
 
-    /// Describes the ports that block a device's deletion; `nil` if there are none.
-    private static func ports(of key: ObjectKey, _ state: ClusterState) -> String? {
-        let monitors = state.topology.monitors(on: key)
-        let names = state.topology.parts(of: key).filter { !monitors.contains($0) }.map(\.ownName)
-        if names.isEmpty { return nil }
-        let listed = names.prefix(5).joined(separator: ", ") + (names.count > 5 ? ", ..." : "")
-        return "\(names.count) port\(names.count == 1 ? "" : "s"): \(listed)"
+    /// Describes a refused deletion by the object's users. The log only finds that they would name something that doesn't exist.
+    private static func inUse(_ key: ObjectKey, _ problems: [Problem], _ cascade: Bool, _ topology: Topology)
+        -> APIError
+    {
+        func list(_ names: [String]) -> String {
+            names.prefix(5).joined(separator: ", ") + (names.count > 5 ? " and \(names.count - 5) more" : "")
+        }
+        let monitors = topology.monitors(on: key)
+        let ports = topology.parts(of: key).filter { !monitors.contains($0) }.map(\.ownName)
+        if !cascade, !ports.isEmpty {
+            return .invalid(
+                key.name, "has \(ports.count) port\(ports.count == 1 ? "" : "s"): \(list(ports))",
+                "delete them first, or with it: --cascade (cascade=true)")
+        }
+        if !cascade, key.kind.naming == .ofDevice, let peer = topology.cascade(of: key).first {
+            return .invalid(key.name, "is linked to \(peer.name)", "--cascade (cascade=true) deletes both")
+        }
+        return .invalid(
+            key.description, "is still used by \(list(Set(problems.map(\.object)).sorted()))",
+            key == .host(key.name)
+                ? "selvage unbind or selvage migrate takes a port off its host" : "change or delete that first")
     }
 
     /// Deletes an object and its cluster-created dependents, which may change concurrently.
@@ -267,8 +310,16 @@ struct ObjectEndpoints {
                 if error.type == "conflict", call.ifMatch != nil {
                     throw APIError(412, error.type, error.title, error.detail, problems: error.problems)
                 }
-                if !cascade, error.type == "invalid", let left = ObjectEndpoints.ports(of: key, node.replica.state) {
-                    throw APIError.invalid(key.name, "has \(left)", "delete them first, or with it: cascade")
+                let topology = node.replica.state.topology
+                if error.type == "invalid" { throw ObjectEndpoints.inUse(key, error.problems, cascade, topology) }
+                if error.status == 404, kind.layout == .inTenant, topology.tenants.contains(key.name) {
+                    throw APIError(
+                        .notFound,
+                        [
+                            Problem(
+                                key, "has no settings to delete",
+                                remedy: "to delete all its objects, apply the manifest  tenants: { \(key.name): {} }")
+                        ])
                 }
                 throw error
             }

@@ -1,22 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
-import FoundationEssentials
 import NIOCore
 import Store
 import Topology
 
-/// Watches changes as server-sent events. An event's id is a revision: the client has received every change up to it, and
-/// resumes after it when it reconnects. If a revision has several changes, only the last event has its id. The others have
-/// the id of the revision before.
+/// Watches changes as server-sent events. All events of a revision have it as their id.
 extension ChangeEndpoints {
-    /// Payload of a `put` or `delete` event.
-    private struct Change: Encodable {
-        var action: String
-        var kind: String
-        var name: String
-        var revision: UInt64
-        var object: Value?
-    }
+    /// Bytes of one write. The event loop encrypts a write of each watcher before it turns to other requests.
+    private static let sliceBytes = 32 << 10
 
     var watch: Endpoint {
         Endpoint(
@@ -35,15 +26,11 @@ extension ChangeEndpoints {
                     text:
                         "Events: `put` and `delete` for each change; `progress` when all changes up to a revision were sent; `compacted` when changes after the requested revision are no longer available: read everything again. The id of an event is its revision: send it as `revision` to resume after it. Clients of server-sent events send it as `Last-Event-ID` automatically: they get the changes of that revision again, as some may not have arrived.",
                     type: "text/event-stream", schema: .string())
-            ], problems: [503]
-        ) { [node] call in
-            let tenant = call.query["tenant"]
-            if case .tenant(let own)? = call.caller.role, tenant != own {
-                throw APIError(
-                    403, "forbidden", "Permission denied",
-                    "\(call.caller.name) sees tenant \(own) only: add tenant=\(own)")
-            }
-            let wanted = call.query["kind"].flatMap(ObjectKind.named)
+            ], problems: [503], effort: .endless
+        ) { [self] call in
+            let filter = WatchEvents.Filter(
+                kind: call.query["kind"].flatMap(ObjectKind.named), tenant: try call.tenant,
+                seesSecrets: call.caller.seesSecrets)
             // A client that reconnects automatically repeats its original query, so `Last-Event-ID` takes precedence over `revision`.
             let start =
                 try call.lastEvent.map { ChangeEndpoints.resume($0, node.replica) }
@@ -52,12 +39,7 @@ extension ChangeEndpoints {
             return Reply(
                 status: 200, type: "text/event-stream",
                 body: .stream { send in
-                    try await ChangeEndpoints.follow(
-                        node.replica, caller: call.caller, after: start, seconds: seconds,
-                        isStillKnown: call.isStillKnown,
-                        isWanted: { key in
-                            (wanted == nil || key.kind == wanted) && (tenant == nil || key.tenant == tenant)
-                        }, send)
+                    try await follow(filter, after: start, seconds: seconds, isStillKnown: call.isStillKnown, send)
                 })
         }
     }
@@ -68,11 +50,13 @@ extension ChangeEndpoints {
         return last - 1
     }
 
-    private static func follow(
-        _ replica: Replica, caller: Caller, after start: UInt64?, seconds: Int?, isStillKnown: @Sendable () -> Bool,
-        isWanted: @Sendable (ObjectKey) -> Bool,
+    private func follow(
+        _ filter: WatchEvents.Filter, after start: UInt64?, seconds: Int?, isStillKnown: @Sendable () -> Bool,
         _ send: @Sendable (ByteBuffer) async throws -> Void
     ) async throws {
+        events.add(watchers: 1)
+        defer { events.add(watchers: -1) }
+        let replica = node.replica
         let deadline = seconds.map { ContinuousClock.now + .seconds($0) }
         let news = replica.history.news()
         // Send a heartbeat, or proxies may close the silent connection.
@@ -86,44 +70,31 @@ extension ChangeEndpoints {
             continuation.onTermination = { _ in task.cancel() }
         }
         var revision = start ?? replica.state.topology.revision
-        try await send(event("progress", id: revision, #"{"revision":\#(revision)}"#))
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        for await isNews in merge(news, clock) {
+        try await send(WatchEvents.event("progress", revision))
+        for await isNews in Self.merge(news, clock) {
             guard isStillKnown() else { return }
             // Check on heartbeats too: change notifications may be dropped while the client doesn't read.
             switch replica.history.changes(after: revision) {
             case .compacted(let until):
                 // Send the new id, or a client that reconnects automatically would request the same missing changes forever.
-                try await send(event("compacted", id: until, #"{"revision":\#(until)}"#))
+                try await send(WatchEvents.event("compacted", until))
                 return
             case .changes(let entries):
-                var events = ByteBuffer()
                 for entry in entries {
-                    let changes = entry.changes.filter { isWanted($0.key) }
-                    for (key, object) in changes {
-                        let change = Change(
-                            action: object == nil ? "delete" : "put", kind: key.kind.name, name: key.name,
-                            revision: entry.revision,
-                            object: object.map {
-                                caller.json($0, .init(created: 0, modified: entry.revision))
-                            })
-                        let data = String(decoding: try encoder.encode(change), as: UTF8.self)
-                        events.writeImmutableBuffer(event(change.action, id: entry.revision, data))
-                    }
+                    var rest = events.events(of: entry, filter)
+                    // A write waits for the client, and fails when it has gone.
+                    while rest.readableBytes > 0,
+                        let slice = rest.readSlice(length: min(rest.readableBytes, Self.sliceBytes))
+                    { try await send(slice) }
+                    try Task.checkCancellation()
                     revision = entry.revision
                 }
-                if events.readableBytes > 0 { try await send(events) }
             }
             if !isNews {
-                try await send(event("progress", id: revision, #"{"revision":\#(revision)}"#))
+                try await send(WatchEvents.event("progress", revision))
             }
             if let deadline, ContinuousClock.now >= deadline { return }
         }
-    }
-
-    private static func event(_ name: String, id: UInt64, _ data: String) -> ByteBuffer {
-        ByteBuffer(string: "event: \(name)\nid: \(id)\ndata: \(data)\n\n")
     }
 
     /// Merges two streams. Yields true for `news` and false for `clock`.

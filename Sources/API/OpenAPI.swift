@@ -14,8 +14,7 @@ extension APIServer {
             access: .open,
             answers: [.init(status: 200, text: "OpenAPI 3.1.", schema: .any)]
         ) { _ in .empty }
-        let document = OpenAPI.document(all + [own])
-        own.handle = { _ in try .json(document) }
+        own.handle = { [described = all + [own]] _ in .json(OpenAPI.document(described)) }
         return all + [own]
     }
 }
@@ -90,7 +89,7 @@ enum OpenAPI {
     /// Error statuses of the endpoint, with those that any request can cause.
     private static func problems(_ endpoint: Endpoint) -> Set<Int> {
         var all = Set(endpoint.problems).union([400, 413])
-        if endpoint.access != .open { all.formUnion([401, 403]) }
+        if endpoint.access != .open { all.formUnion([401, 403, 429]) }
         if endpoint.parameters.contains(where: { $0.place == .path }) { all.insert(404) }
         if endpoint.body != nil { all.insert(415) }
         return all
@@ -107,6 +106,7 @@ enum OpenAPI {
         case 413: "The request is too large."
         case 415: "The content type isn't supported."
         case 422: "The object would be invalid."
+        case 429: "The caller has too many connections."
         case 502: "Another node can't be reached, or refused."
         case 503: "The cluster has no quorum, or the node can't answer at the moment."
         default: "The request failed."

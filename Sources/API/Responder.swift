@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
-import FoundationEssentials
+import Manifest
 import NIOCore
 import NIOHTTP1
 import Store
@@ -13,14 +13,13 @@ struct APIResponder: Sendable {
     /// The same for endpoints without authentication.
     static let openBodyLimit = 64 << 10
 
-    /// Endpoints by number of path segments.
-    private let endpoints: [Int: [Endpoint]]
+    private let routes: RouteTree
     private let identify: @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
 
     init(
         _ endpoints: [Endpoint], identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
     ) {
-        self.endpoints = Dictionary(grouping: endpoints) { $0.segments.count }
+        routes = RouteTree(endpoints)
         self.identify = identify
     }
 
@@ -29,17 +28,14 @@ struct APIResponder: Sendable {
     /// - Parameter certificate: the client's certificate, if it presented one.
     func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
-        let parts = target.path.split(separator: "/")
-        let candidates = (endpoints[parts.count] ?? []).compactMap { endpoint in
-            APIResponder.match(endpoint, parts).map { (endpoint, $0) }
-        }
+        let (candidates, names) = routes.find(target.path)
         guard !candidates.isEmpty else {
             throw APIError(404, "not-found", "Not found", "\(target.path): no such path")
         }
         // HEAD is served wherever GET is (RFC 9110 section 9.1).
         let method = head.method == .HEAD ? "GET" : head.method.rawValue
-        guard let (endpoint, names) = candidates.first(where: { $0.0.method.rawValue == method }) else {
-            let allowed = candidates.map(\.0.method.rawValue).sorted().joined(separator: ", ")
+        guard let endpoint = candidates.first(where: { $0.method.rawValue == method }) else {
+            let allowed = candidates.map(\.method.rawValue).sorted().joined(separator: ", ")
             var error = APIError(
                 405, "method", "Method not allowed", "\(head.method) \(target.path): use \(allowed)")
             error.headers = [("Allow", allowed)]
@@ -67,28 +63,10 @@ struct APIResponder: Sendable {
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
         let (identify, headers) = (identify, head.headers)
         call.isStillKnown = { (try? identify(headers, certificate))?.role == caller.role }
-        if let problem = endpoint.problem(in: call.query.keys) { throw APIError.badRequest(problem) }
-        for parameter in endpoint.parameters where parameter.place == .query {
-            guard let text = call.query[parameter.name] else { continue }
-            if let problem = parameter.schema.problem(text: text, at: parameter.name) {
-                throw APIError.badRequest(problem)
-            }
-        }
+        if !call.query.isEmpty, let problem = endpoint.problem(in: call.query) { throw APIError.badRequest(problem) }
         return AcceptedRequest(endpoint: endpoint, call: call, type: head.headers.first(name: "content-type"))
     }
 
-    /// Returns the path parameters by name, or `nil` if the path doesn't match.
-    private static func match(_ endpoint: Endpoint, _ parts: [Substring]) -> [String: String]? {
-        var names: [String: String] = [:]
-        for (pattern, part) in zip(endpoint.segments, parts) {
-            if pattern.hasPrefix("{") {
-                names[String(pattern.dropFirst().dropLast())] = String(part)
-            } else if pattern != part {
-                return nil
-            }
-        }
-        return names
-    }
 }
 
 /// A request that passed all checks of its head and waits for its body.
@@ -102,9 +80,14 @@ struct AcceptedRequest: Sendable {
         endpoint.body == nil ? 4096 : endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit
     }
 
+    var caller: Caller { call.caller }
+
     var tooLarge: APIError {
-        APIError(413, "too-large", "The request is too large", "at most \(bodyLimit) bytes; send less at once")
+        let limit = endpoint.body?.type == "application/yaml" ? ManifestLimits.bytes : bodyLimit
+        return APIError(413, "too-large", "The request is too large", "at most \(limit) bytes; send less at once")
     }
+
+    func effort(bytes: Int) -> Endpoint.Effort { bytes > 64 << 10 ? .long : bytes > 4096 ? .usual : endpoint.effort }
 
     /// Executes the request.
     func answer(_ body: ByteBuffer) async -> Reply {
@@ -118,25 +101,34 @@ struct AcceptedRequest: Sendable {
     /// Checks the body against the schema in the OpenAPI document. An unknown field is an error.
     private func check(_ bytes: ByteBuffer) throws(APIError) -> Value {
         guard let body = endpoint.body else { return .null }
-        let isJSON = body.type == "application/json"
-        if let type = type?.split(separator: ";").first?.lowercased(), isJSON, type != body.type {
+        guard body.type.hasSuffix("json") else { return .null }
+        if type != body.type, let type = type?.split(separator: ";").first?.lowercased(),
+            ![body.type, "application/json"].contains(type)
+        {
             throw APIError(415, "media-type", "Content type not supported", "content type \(type): use \(body.type)")
         }
-        guard isJSON else { return .null }
-        let value: Value
-        do { value = try JSONDecoder().decode(Value.self, from: Data(bytes.readableBytesView)) } catch {
-            throw APIError.badRequest("the body isn't valid JSON")
+        var text = bytes.bytes
+        // Windows writes byte order marks and UTF-16.
+        if text.count > 1, text[0] > 127 || text[0] == 0 || text[1] == 0 {
+            text = Array(ManifestFile.text(of: text).utf8)
         }
+        let value: Value
+        do { value = try Value(json: text) } catch { throw APIError.badRequest("the body isn't valid JSON: \(error)") }
         if let problem = body.schema.problem(value) { throw APIError.badRequest(problem) }
         return value
     }
 }
 
 extension Endpoint {
-    /// Reports an unknown query parameter, with a suggestion. `nil` if all are known.
-    fileprivate func problem(in names: some Collection<String>) -> String? {
+    /// Reports a query parameter that is unknown or has a wrong value.
+    fileprivate func problem(in query: [String: String]) -> String? {
+        for parameter in parameters where parameter.place == .query {
+            if let problem = query[parameter.name].flatMap({ parameter.schema.problem(text: $0, at: parameter.name) }) {
+                return problem
+            }
+        }
         let known = parameters.filter { $0.place == .query }.map(\.name)
-        guard let unknown = names.sorted().first(where: { !known.contains($0) }) else { return nil }
+        guard let unknown = query.keys.sorted().first(where: { !known.contains($0) }) else { return nil }
         let near = known.first { $0.lowercased() == unknown.lowercased() || $0 == unknown + "s" || $0 + "s" == unknown }
         let remedy =
             if let near {

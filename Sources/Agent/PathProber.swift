@@ -181,12 +181,13 @@ package final class PathProber: Sendable {
                 state.targets.values.filter({ $0.host == host }).count > 1
             else { continue }
             let way = "the tunnel to \(host) by \(path.end.local)"
-            news.lines.append(down.contains(path) ? "\(way) does not work: another one carries all" : "\(way) works")
+            news.lines.append(
+                down.contains(path) ? "warning: \(way) does not work: another one carries all" : "\(way) works")
         }
         for host in news.changed.sorted() {
             news.lines.append(
                 choice.dead.contains(host)
-                    ? "\(host) does not answer through its tunnel" : "the tunnel to \(host) works")
+                    ? "warning: \(host) does not answer through its tunnel" : "the tunnel to \(host) works")
         }
         (state.choice, state.down) = (choice, down)
         avoided.set(choice.avoided)

@@ -10,6 +10,9 @@ package func isValidName(_ text: some StringProtocol) -> Bool {
     }
 }
 
+/// The remedy for a text that isn't a valid name.
+package let nameRule = "use up to 63 of a-z, A-Z, 0-9, -, _ and ., beginning with a letter or digit"
+
 private func isAlphanumeric(_ byte: UInt8) -> Bool {
     (48...57).contains(byte) || (65...90).contains(byte) || (97...122).contains(byte)
 }

@@ -55,7 +55,7 @@ package final class Reading {
         if isValidName(text) { return true }
         mistake(
             value, text, "cannot name a \(kind)",
-            "use up to 63 letters, digits, -, _ and ., beginning with a letter or digit")
+            nameRule)
         return false
     }
 }

@@ -109,7 +109,7 @@ package indirect enum Schema: Sendable {
                 return "\(place.isEmpty ? "" : "\(place): ")\"\(name)\" is not known here; there are \(known)"
             }
             for property in properties {
-                let path = place.isEmpty ? property.name : "\(place).\(property.name)"
+                var path: String { place.isEmpty ? property.name : "\(place).\(property.name)" }
                 guard let member = value[property.name] else {
                     if property.isRequired { return "\(path) is missing" }
                     continue

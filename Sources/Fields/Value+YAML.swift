@@ -12,6 +12,25 @@ extension Value {
         default: text ?? "null"
         }
     }
+
+    /// The value as indented lines of YAML.
+    package var yamlLines: [String] {
+        switch content {
+        case .array(let items) where !items.isEmpty:
+            return items.flatMap { $0.yamlLines.enumerated().map { ($0 == 0 ? "- " : "  ") + $1 } }
+        case .object(let members) where !members.isEmpty:
+            return members.flatMap { member -> [String] in
+                let (key, value) = (quoted(member.key), member.value)
+                let isNested = value.isArray ? !value.items.isEmpty : !value.members.isEmpty
+                return isNested ? ["\(key):"] + value.yamlLines.map { "  " + $0 } : ["\(key): \(value.yamlLines[0])"]
+            }
+        case .string(let text):
+            // Outside braces, words need no quotes.
+            let joined = String(text.map { $0 == " " ? "_" : $0 })
+            return [quoted(joined) == joined && text.last != " " ? text : yaml]
+        default: return [yaml]
+        }
+    }
 }
 
 /// A name that YAML would take for something else stands in quotes.
@@ -30,7 +49,7 @@ private let reserved = ["true", "false", "yes", "no", "on", "off", "null", "y", 
 
 /// Text in double quotes, which YAML and JSON read alike.
 func inQuotes(_ name: String) -> String {
-    if name.utf8.allSatisfy({ (0x20..<0x7f).contains($0) && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }) {
+    if !needsEscapes(name) {
         return "\"" + name + "\""
     }
     var escaped = ""
@@ -48,4 +67,11 @@ func inQuotes(_ name: String) -> String {
         }
     }
     return "\"\(escaped)\""
+}
+
+func needsEscapes(_ text: String) -> Bool {
+    var text = text
+    return text.withUTF8 {
+        $0.contains { $0 < 0x20 || $0 >= 0x7f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") }
+    }
 }

@@ -85,7 +85,11 @@ package struct Value: Sendable, Equatable {
     }
 
     package subscript(_ key: String) -> Value? {
-        get { members.first { $0.key == key }?.value }
+        get {
+            guard case .object(let members) = content else { return nil }
+            for index in members.indices where members[index].key == key { return members[index].value }
+            return nil
+        }
         set { members = members.filter { $0.key != key } + (newValue.map { [Member(key, $0)] } ?? []) }
     }
 

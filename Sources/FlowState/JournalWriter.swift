@@ -119,7 +119,7 @@ package final class JournalWriter: Sendable {
         while true {
             do throws(SQLiteError) { return try load() } catch {
                 if error.isBusy, attempt < JournalWriter.attempts {
-                    if attempt == 1 { say("flow state: another program has \(path) locked: waiting for it") }
+                    if attempt == 1 { say("warning: flow state: another program has \(path) locked: waiting for it") }
                     attempt += 1
                 } else if error.isCorrupt, !isSetAside {
                     isSetAside = true
@@ -135,7 +135,7 @@ package final class JournalWriter: Sendable {
     /// Renames a damaged file and its write-ahead log, to keep them for analysis. Other nodes have the rows.
     private func setAside(_ error: SQLiteError) {
         let aside = "\(path).\(wallSeconds()).corrupt"
-        say("flow state: \(error.description): set aside as \(aside); other nodes tell what it held")
+        say("warning: flow state: \(error.description): set aside as \(aside); other nodes tell what it held")
         rename(path, aside)
         // SQLite finds the log by the database's name.
         rename(path + "-wal", aside + "-wal")
@@ -162,7 +162,9 @@ package final class JournalWriter: Sendable {
                 isWaiting = false
             } catch {
                 guard error.isBusy, !isLast else { return fail(error) }
-                if !isWaiting { say("flow state: another program has \(path) locked: rows wait until it is done") }
+                if !isWaiting {
+                    say("warning: flow state: another program has \(path) locked: rows wait until it is done")
+                }
                 isWaiting = true
             }
             if isLast { return }
@@ -171,7 +173,9 @@ package final class JournalWriter: Sendable {
     }
 
     private func fail(_ error: SQLiteError) {
-        say("flow state: \(error.description): the journal is off; after a restart, state comes from other nodes")
+        say(
+            "warning: flow state: \(error.description): the journal is off; after a restart, state comes from other nodes"
+        )
         table.setJournal(nil)
         state.withLock { $0.problem = error.description }
     }

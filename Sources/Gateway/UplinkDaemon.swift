@@ -29,7 +29,7 @@ package final class UplinkDaemon: Sendable {
     ) throws {
         try makeDirectory(directory)
         files = "\(try realPath(directory))/\(plan.path.daemonInterface)"
-        thread = try DaemonThread(UplinkRun.Orders(plan: plan)) { say("uplink \(plan.path): \($0)") }
+        thread = try DaemonThread(UplinkRun.Orders(plan: plan)) { say("warning: uplink \(plan.path): \($0)") }
         try thread.start("sel-uplink") { [files] thread in
             var run = UplinkRun(
                 plan, files: files, relaysShutdown: relaysShutdown, known: known, report: report, say: say)

@@ -133,7 +133,7 @@ struct UplinkRun {
         if orders.hasCarrier != hasCarrier {
             try namespace.setCarrier(orders.hasCarrier)
             hasCarrier = orders.hasCarrier
-            say("uplink \(path) has \(hasCarrier ? "a carrier again" : "no carrier")")
+            say(hasCarrier ? "uplink \(path) has a carrier again" : "warning: uplink \(path) has no carrier")
         }
         try announce(orders.announced, namespace)
         if configured != orders.plan, now >= configures { try configure(orders.plan, now) }
@@ -158,7 +158,7 @@ struct UplinkRun {
         isRecovering = true
         supervisor.ended(now: now)
         leftRoutesExpiry = leftRoutesExpiry ?? now + Self.grace
-        say("the routing daemon of \(path) ended with status \(status), and is started again")
+        say("warning: the routing daemon of \(path) ended with status \(status), and is started again")
     }
 
     /// Waits for new orders, changed routes, or the next deadline.

@@ -49,7 +49,7 @@ final class Housekeeping: NodeService {
                 if round % Housekeeping.seldom == 0 { look() }
             } catch is CancellationError { return } catch {
                 // The next round retries. Refusals aren't logged: most mean a missing quorum, which the cluster's status shows.
-                if !(error is StoreRefusal) { context.say("housekeeping: \(error)") }
+                if !(error is StoreRefusal) { context.say("warning: housekeeping: \(error)") }
             }
             round += 1
             try? await Task.sleep(for: round < 5 ? .milliseconds(300) : Housekeeping.interval)

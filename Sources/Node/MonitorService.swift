@@ -140,7 +140,7 @@ final class MonitorService: NodeService {
             // Re-evaluate flows of datagrams, which move to another member if theirs is down.
             context.agent.stateChanged([.health(of: target.member.identity, pool: pool)])
             context.say(
-                "member \(target.member.name) of pool \(target.pool) is \(health.isUp ? "up" : "down"), "
+                "\(health.isUp ? "" : "warning: ")member \(target.member.name) of pool \(target.pool) is \(health.isUp ? "up" : "down"), "
                     + "seen from \(router): \(health.reason)")
         }
     }

@@ -98,7 +98,7 @@ package final class Node: Sendable {
         await server.stop()
         await context.replica.retire()
         for task in tasks { await task.value }
-        await context.replica.stop()
+        await context.replica.close()
         for service in services.reversed() { service.stop() }
         context.agent.stop()
         context.underlay?.close()

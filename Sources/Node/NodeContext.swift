@@ -80,7 +80,7 @@ final class NodeContext: Sendable {
             return
         }
         say(
-            "underlay: the file doesn't list the host's tunnel address \(address), so it isn't announced to routers"
+            "warning: underlay: the file doesn't list the host's tunnel address \(address), so it isn't announced to routers"
         )
     }
 
@@ -140,7 +140,9 @@ final class NodeContext: Sendable {
             if try KernelDatapath.removeRemains(of: datapathName) {
                 say("removed the kernel datapath that an earlier run left")
             }
-        } catch { say("the kernel datapath of an earlier run can't be removed, and may still forward: \(error)") }
+        } catch {
+            say("warning: the kernel datapath of an earlier run can't be removed, and may still forward: \(error)")
+        }
         return try UserspaceDatapath(threads: configuration.threads, joinsSegments: configuration.joinsSegments)
     }
 

@@ -154,6 +154,6 @@ final class ServiceWatch: NodeService {
         guard isNews else { return }
         context.agent.stateChanged([.service(at: port)])
         let what = context.agent.topology.ports.shared.contains(path) ? "network outside" : "service"
-        context.say("the \(what) at \(path) is \(isUp ? "up" : "down")")
+        context.say("\(isUp ? "" : "warning: ")the \(what) at \(path) is \(isUp ? "up" : "down")")
     }
 }

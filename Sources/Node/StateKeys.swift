@@ -103,7 +103,9 @@ extension StateService {
                 let secret = try? await context.ask(other.id, .stateSecret, Array(record.fingerprint.utf8), seconds: 2),
                 StateKeys.fingerprint(secret) == record.fingerprint
             else { continue }
-            do { try keys.keep(secret) } catch { context.say("flow state: a secret can't be stored: \(error)") }
+            do { try keys.keep(secret) } catch {
+                context.say("warning: flow state: a secret can't be stored: \(error)")
+            }
             return
         }
     }
@@ -121,7 +123,7 @@ extension StateService {
         if active == nil {
             active = state.stateKeys.values.first { $0.state == .retiring && secrets[$0.number] != nil }?.number
         }
-        do { try port.setSecrets(secrets, active: active) } catch { context.say("flow state: \(error)") }
+        do { try port.setSecrets(secrets, active: active) } catch { context.say("warning: flow state: \(error)") }
         // Delete no secrets during a replacement: a new one may not be in the state yet.
         let named = Set(state.stateKeys.values.map(\.fingerprint))
         if !named.isEmpty, state.stateKeys.values.allSatisfy({ $0.state != .installed }), secrets.count == named.count {
@@ -138,7 +140,7 @@ extension StateService {
         let record = StateKeyRecord(
             number: number, fingerprint: fingerprint, state: isFirst ? .active : .installed, since: wallSeconds())
         if case .failed(_, let problems) = try await context.replica.submit([.putStateKey(record)]) {
-            context.say("flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
+            context.say("warning: flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
         }
     }
 

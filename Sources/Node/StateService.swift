@@ -118,7 +118,7 @@ final class StateService: NodeService, ReplicationSource {
                 }
             case .changed(let peer, let state):
                 let name = context.replica.state.nodes[NodeID(peer.value)]?.name ?? "node \(peer)"
-                context.say("\(name) is \(state.word)")
+                context.say("\(state == .dead ? "warning: " : "")\(name) is \(state.word)")
             }
         }
     }

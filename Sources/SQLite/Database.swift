@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CSQLite
+import Glibc
 
 /// An error that SQLite reported.
 package struct SQLiteError: Error, Sendable, Equatable, CustomStringConvertible {
@@ -46,6 +47,8 @@ package final class Database {
             sqlite3_close(opened)
             throw SQLiteError(code: result, description: "open \(path): \(reason)")
         }
+        // The files hold secrets. SQLite gives new logs the mode of their database.
+        for suffix in ["", "-wal", "-shm"] { chmod(path + suffix, 0o600) }
         sqlite3_busy_timeout(opened, busyTimeoutMilliseconds)
         handle = opened
         self.path = path

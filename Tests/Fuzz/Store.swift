@@ -30,7 +30,8 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = Founding.Token(text)
         _ = splitAddress(text)
     case 6:
-        guard let value = try? JSONDecoder().decode(Value.self, from: Data(bytes)) else { return }
+        guard let value = try? Value(json: bytes) else { return }
+        precondition((try? Value(json: value.json)) == value)
         for kind in ObjectKind.all {
             _ = Schemas.object(kind).problem(value)
             guard let key = ObjectKey(kind, kind.naming.parts.joined(separator: "/")) else { continue }

@@ -21,6 +21,11 @@ final class HTTPConnection: ChannelInboundHandler {
     }
 
     private let responder: APIResponder
+    /// Runs tasks on this connection's event loop.
+    private let executor: ThreadExecutor
+    /// `nil` if callers aren't limited, or once this connection is counted.
+    private var callers: ConnectionShares?
+    private var date = (seconds: Int64(0), text: "")
     private var state = State.idle
     private var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")
     /// The part of the request's body received so far. Kept outside `state`, which is copied each time it is examined.
@@ -38,7 +43,9 @@ final class HTTPConnection: ChannelInboundHandler {
     /// response (RFC 9112 section 9.6).
     private static let lingerTime = TimeAmount.seconds(2)
 
-    init(_ responder: APIResponder) { self.responder = responder }
+    init(_ responder: APIResponder, _ executor: ThreadExecutor, callers: ConnectionShares?) {
+        (self.responder, self.executor, self.callers) = (responder, executor, callers)
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch (unwrapInboundIn(data), state) {
@@ -66,6 +73,15 @@ final class HTTPConnection: ChannelInboundHandler {
         body = ByteBuffer()
         do throws(APIError) {
             let request = try responder.accept(head, certificate)
+            if request.caller.role != nil, let shares = callers.take(),
+                !shares.admit(context.channel, of: request.caller.name)
+            {
+                isLast = true
+                throw APIError(
+                    429, "too-many", "Too many connections",
+                    "\(request.caller.name) has \(shares.limit) connections to this node: close some, or use another key"
+                )
+            }
             let length = head.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
             if length > request.bodyLimit { throw request.tooLarge }
             state = .reading(request)
@@ -93,10 +109,18 @@ final class HTTPConnection: ChannelInboundHandler {
     private func answer(_ request: AcceptedRequest, _ context: ChannelHandlerContext) {
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         let (loop, isHead) = (context.eventLoop, head.method == .HEAD)
+        let executor: ThreadExecutor? =
+            switch request.effort(bytes: body.readableBytes) {
+            case .brief: self.executor
+            case .usual: nil
+            case .long: .bulk
+            case .endless: .watchers
+            }
         state = .answering(
-            Task { [body] in
+            Task(executorPreference: executor) { [body] in
                 let reply = await request.answer(body)
                 guard case .stream(let produce) = reply.body else {
+                    if loop.inEventLoop { return bound.value.0.write(reply, bound.value.1) }
                     return loop.execute { bound.value.0.write(reply, bound.value.1) }
                 }
                 do {
@@ -128,11 +152,12 @@ final class HTTPConnection: ChannelInboundHandler {
     }
 
     private func writeHead(_ reply: Reply, _ context: ChannelHandlerContext) {
-        var headers = HTTPHeaders()
-        headers.add(name: "Date", value: httpDate(wallClock()))
+        if case let now = wallClock(), now != date.seconds { date = (now, httpDate(now)) }
+        var headers = HTTPHeaders(reply.headers)
+        headers.reserveCapacity(8)
+        headers.add(name: "Date", value: date.text)
         if !reply.type.isEmpty { headers.add(name: "Content-Type", value: reply.type) }
         headers.add(name: "Cache-Control", value: "no-store")
-        for (name, value) in reply.headers { headers.add(name: name, value: value) }
         var version = head.version
         isStreaming = false
         switch reply.body {

@@ -35,7 +35,12 @@ final class HTTPServer: Sendable {
     ) async throws {
         let connections = ConnectionLimit(connectionLimit)
         self.connections = connections
-        let bootstrap = ServerBootstrap(group: group)
+        let (addresses, callers) = (
+            ConnectionShares(limit: connectionLimit / 2), ConnectionShares(limit: connectionLimit / 4)
+        )
+        let loop = group.next()
+        let executor = ThreadExecutor { loop.execute($0) }
+        let bootstrap = ServerBootstrap(group: loop)
             .serverChannelOption(.backlog, value: 256)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             // Some clients close their sending side right after the request.
@@ -48,12 +53,15 @@ final class HTTPServer: Sendable {
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
+                    if let address = channel.remoteAddress?.ipAddress, !addresses.admit(channel, of: address) {
+                        throw ChannelError.ioOnClosedChannel
+                    }
                     if let tls { try pipeline.addHandler(TLSHandler(tls(), .server)) }
                     try pipeline.addHandler(IdleStateHandler(allTimeout: HTTPServer.idleTime))
                     try pipeline.configureHTTPServerPipeline(
                         withErrorHandling: false, withEncoderConfiguration: .init(),
                         withDecoderLimitConfiguration: HTTPServer.headerLimits)
-                    try pipeline.addHandler(HTTPConnection(responder))
+                    try pipeline.addHandler(HTTPConnection(responder, executor, callers: tls == nil ? nil : callers))
                 }
             }
         switch place {

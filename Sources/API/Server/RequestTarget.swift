@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 
 /// The target of a request (RFC 9112 section 3.2): `/path?name=value`, optionally with `http://host` in front.
 struct RequestTarget: Equatable {
@@ -9,6 +10,11 @@ struct RequestTarget: Equatable {
 
     /// Returns `nil` if the decoded path isn't valid UTF-8.
     init?(_ uri: String) {
+        // Most targets are plain paths.
+        if uri.hasPrefix("/"), strcspn(uri, "?%") == uri.utf8.count {
+            path = uri
+            return
+        }
         var rest = uri[...]
         if !rest.hasPrefix("/"), let scheme = rest.firstRange(of: "://") {
             rest = rest[scheme.upperBound...].drop { $0 != "/" && $0 != "?" }

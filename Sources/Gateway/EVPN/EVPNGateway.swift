@@ -22,7 +22,7 @@ package final class EVPNGateway: Sendable {
     package init(_ plan: EVPNPlan, directory: String, say: @escaping @Sendable (String) -> Void) throws {
         try makeDirectory(directory)
         files = "\(directory)/evpn"
-        thread = try DaemonThread(Orders(plan: plan)) { say("EVPN: \($0)") }
+        thread = try DaemonThread(Orders(plan: plan)) { say("warning: EVPN: \($0)") }
         try thread.start("sel-evpn") { [files] thread in
             var run = EVPNRun(files: files)
             while !thread.isClosed {

@@ -19,7 +19,7 @@ package final class UnderlayDaemon: Sendable {
     /// - Throws: ``SystemError``, or the reason for the daemon not running.
     package init(_ plan: UnderlayPlan, directory: String, say: @escaping @Sendable (String) -> Void) throws {
         daemon = try UnderlayProcess(directory)
-        thread = try DaemonThread(plan) { say("underlay: \($0)") }
+        thread = try DaemonThread(plan) { say("warning: underlay: \($0)") }
         let first = try UnderlayRun(plan, daemon)
         thread.publish(first.status)
         try thread.start("sel-underlay") { thread in

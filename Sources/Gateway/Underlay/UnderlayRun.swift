@@ -62,7 +62,7 @@ struct UnderlayRun: Sendable {
             if !wasRunning { supervisor.started(now: now) }
             followCards()
         } else if wasRunning {
-            say("the routing daemon of the host ended, and is started again")
+            say("warning: the routing daemon of the host ended, and is started again")
             supervisor.ended(now: now)
         } else if supervisor.mayStart(now: now) {
             do { try start(isRecovering: true) } catch {

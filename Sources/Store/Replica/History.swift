@@ -5,8 +5,8 @@ import Topology
 /// The changes of one revision.
 package struct HistoryEntry: Sendable {
     package var revision: UInt64
-    /// Changed objects in their new form; `nil` if deleted.
-    package var changes: [(key: ObjectKey, object: TopologyObject?)]
+    /// Changed objects in their new form; `nil` if deleted. `created` is the revision that created the object.
+    package var changes: [(key: ObjectKey, object: TopologyObject?, created: UInt64)]
 }
 
 /// The latest changes of the topology, for watchers. Their number is limited; without older ones, watchers read everything again.

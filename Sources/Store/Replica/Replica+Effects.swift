@@ -23,7 +23,8 @@ extension Replica {
                         switch result {
                         case .success(let info): step(.opened(info, to: peer))
                         // Raft requests it again if the member still lacks it after some heartbeats.
-                        case .failure(let error): log("can't make a snapshot for \(transport.name(of: peer)): \(error)")
+                        case .failure(let error):
+                            log("warning: can't make a snapshot for \(transport.name(of: peer)): \(error)")
                         }
                     }
                 }

@@ -38,7 +38,7 @@ extension Replica {
         promise.completeWithTask { [self] in
             let outcome = try await submit(configuration.bootstrap)
             if case .failed(_, let problems) = outcome {
-                log("the cluster could not be founded: \(problems.map(\.reason).joined(separator: "; "))")
+                log("error: the cluster could not be founded: \(problems.map(\.reason).joined(separator: "; "))")
             }
         }
         promise.futureResult.whenComplete { [self] _ in isBootstrapping = false }

@@ -176,11 +176,11 @@ extension Replica {
             let transaction = try Transaction(decoding: bytes)
             // Only voters may change members, keys and certificates, so that other compromised hosts can't take over the cluster.
             guard voters.contains(node) || !transaction.operations.contains(where: { $0.needsVote(of: node) }) else {
-                log("refused a change from \(transport.name(of: node)): only voters may make it")
+                log("warning: refused a change from \(transport.name(of: node)): only voters may make it")
                 return transport.send(.refusal(number: number, .forbidden), to: node, .urgent)
             }
         } catch {
-            log("refused a change from \(transport.name(of: node)), which this version can't read: \(error)")
+            log("warning: refused a change from \(transport.name(of: node)), which this version can't read: \(error)")
             return transport.send(.refusal(number: number, .unsupportedCommand), to: node, .urgent)
         }
         enqueue(bytes, .remote(node, number))

@@ -207,11 +207,18 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     }
 
     /// Leaves the consensus, then completes all writes and closes the files.
-    package func stop() async {
+    ///
+    /// The event loop stays, because the process ends next: late callbacks, such as of name lookups, still need it.
+    package func close() async {
         await retire()
         logWriter.finish()
         stateApplier.finish()
         snapshots.stop()
+    }
+
+    /// Closes the replica and ends its event loop, for processes that go on.
+    package func stop() async {
+        await close()
         try? await group.shutdownGracefully()
     }
 
@@ -297,7 +304,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     func stopped(_ reason: String) {
         stopReason = reason
-        log("this node no longer takes part in the cluster: \(reason)")
+        log("error: this node no longer takes part in the cluster: \(reason)")
         alarms["stopped"] = "this node no longer takes part in the cluster: \(reason)"
         failWaiting(.stopped(reason))
     }
@@ -308,7 +315,9 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             switch status.role {
             case .leader: log("leads, term \(status.term)")
             case .follower:
-                log(status.leader.map { "follows \(transport.name(of: $0)), term \(status.term)" } ?? "has no leader")
+                log(
+                    status.leader.map { "follows \(transport.name(of: $0)), term \(status.term)" }
+                        ?? "warning: has no leader")
             default: break
             }
             announced = status

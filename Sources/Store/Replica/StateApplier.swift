@@ -87,6 +87,22 @@ final class StateApplier: Sendable {
         if isFirst { thread.add { [self] in applyWaiting() } }
     }
 
+    /// Size in bytes from which applying an entry takes milliseconds.
+    private static let longEntry = 16 << 10
+
+    /// Changes the state. A long change works on a copy, so that readers don't wait for it.
+    private func update(isLong: Bool, _ change: (inout ClusterState) throws(MalformedBytes) -> Applied)
+        throws(MalformedBytes) -> Applied
+    {
+        guard isLong else { return try current.withLock { state throws(MalformedBytes) in try change(&state) } }
+        let old = state
+        var new = old
+        let result = try change(&new)
+        // Freeing the old state takes long too.
+        withExtendedLifetime(old) { current.withLock { [new] in $0 = new } }
+        return result
+    }
+
     private func applyWaiting() {
         let entries = waiting.withLock { waiting in
             defer { waiting = [] }
@@ -98,12 +114,15 @@ final class StateApplier: Sendable {
         var changes: [HistoryEntry] = []
         for entry in entries {
             do throws(MalformedBytes) {
-                let result = try current.withLock { state throws(MalformedBytes) in
+                let result = try update(isLong: entry.size > StateApplier.longEntry) { state throws(MalformedBytes) in
                     let result = try state.apply(entry)
                     if !result.objects.isEmpty {
                         changes.append(
                             HistoryEntry(
-                                revision: entry.index, changes: result.objects.map { ($0, state.topology[$0]) }))
+                                revision: entry.index,
+                                changes: result.objects.map {
+                                    ($0, state.topology[$0], state.version(of: $0)?.created ?? 0)
+                                }))
                     }
                     if entry.index % StateApplier.digestInterval == 0 { note(entry.index, state.digest) }
                     return result

@@ -136,7 +136,7 @@ package struct AuthorityRecord: Sendable, Equatable {
     /// In PEM format.
     package var certificate: String
     package var state: State
-    /// Expiry, in seconds since the Unix epoch.
+    /// Expiry, in seconds since the Unix epoch. Earlier than the certificate's own if a rotation is set for that time.
     package var notAfter: Int64
 
     package init(fingerprint: String, certificate: String, state: State, notAfter: Int64) {

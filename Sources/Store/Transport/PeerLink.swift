@@ -159,7 +159,7 @@ final class PeerLink {
         // The queued frames are outdated by now, and requests among them fail.
         for buffer in lanes[index].queue { lanes[index].queuedBytes -= buffer.readableBytes }
         lanes[index].queue.removeAll()
-        if reason != problem { transport.log("to \(transport.name(of: id)): \(reason)") }
+        if reason != problem { transport.log("warning: to \(transport.name(of: id)): \(reason)") }
         problem = reason
         if index == 0 || index == Int(Frame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
         lanes[index].failures += 1
@@ -269,7 +269,7 @@ private final class LinkHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if failure == nil { failure = "\(error)" }
+        if failure == nil { failure = connectionFailure(error) }
         context.close(promise: nil)
     }
 

@@ -140,7 +140,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
         let line = "refused \(who): \(reason)"
         // Report repeated refusals only once.
         if recentRefusals.last != line {
-            transport.log(line)
+            transport.log("warning: " + line)
             recentRefusals.append(line)
             if recentRefusals.count > 20 { recentRefusals.removeFirst() }
         }

@@ -251,7 +251,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
                 onMessage?(message)
             } catch {
                 counters.malformed += 1
-                log("can't read a message from \(name(of: id)): \(error)")
+                log("warning: can't read a message from \(name(of: id)): \(error)")
             }
         case .proposal(let number, let bytes): onProposal?(id, number, bytes)
         case .refusal(let number, let refusal): onRefusal?(number, refusal)

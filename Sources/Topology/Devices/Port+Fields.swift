@@ -9,7 +9,7 @@ extension Port: ObjectType {
         Column(title: "WHERE") { port in
             ["host", "interface", "peer"].compactMap { port[$0]?.text }.joined(separator: " ")
         },
-        Column("tunnelKey", title: "KEY"),
+        Column("mac"), Column("tunnelKey", title: "TUNNEL KEY"),
     ]
     package static let fields: [Field] = [
         Field("kind", .choice, "Kind of its device", get: \.kind).only(in: .api).always().usually(""),

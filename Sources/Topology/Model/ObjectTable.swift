@@ -71,6 +71,26 @@ extension Topology {
         return (found ?? keys(of: kind)).filter { tenant == nil || $0.tenant == nil || $0.tenant == tenant }
     }
 
+    /// The first `limit` of some keys in order of name, from behind a name on.
+    package static func page(of keys: [ObjectKey], after: String, limit: Int) -> (keys: [ObjectKey], hasMore: Bool) {
+        var (best, count): ([(name: String, key: ObjectKey)], Int) = ([], 0)
+        var bound: String?
+        func trim() {
+            best.sort { $0.name < $1.name }
+            best.removeLast(max(0, best.count - limit))
+            bound = best.last?.name
+        }
+        for key in keys {
+            let name = key.name
+            guard name > after else { continue }
+            count += 1
+            if bound.map({ name < $0 }) ?? true { best.append((name, key)) }
+            if best.count == 2 * limit { trim() }
+        }
+        trim()
+        return (best.map { $0.key }, count > limit)
+    }
+
     /// Keys of the objects of a kind that differ in another topology.
     func changes(of kind: ObjectKind, to new: Topology) -> [ObjectKey] {
         kind.table?.changes(self, new)

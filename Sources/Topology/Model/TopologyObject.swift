@@ -42,6 +42,14 @@ package struct TopologyObject: Sendable, Equatable {
         return write(content)
     }
 
+    /// The fields as the API has them, after a JSON merge patch.
+    package func value(patchedBy patch: Value) -> Value {
+        var value = value(.api)
+        // A MAC that the patch sets is configured, whatever the old one was.
+        if patch["mac"] != nil { value["macSource"] = nil }
+        return value.merging(patch)
+    }
+
     /// See ``Record/keepSecrets(of:)``.
     package mutating func keepSecrets(of old: TopologyObject?) {
         func keep<T: ObjectType>(_ new: inout T) { if let old = old?.as(T.self) { new.keepSecrets(of: old) } }
