@@ -175,8 +175,7 @@ let package = Package(
             "Command",
             [
                 "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "API", "Founding", "Lab",
-                "Gateway",
-                "Linux",
+                "Gateway", "Linux", "Netlink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ], small),
 

@@ -16,6 +16,9 @@ package final class APIServer: Sendable {
     private let tls: Mutex<TLSContext>
     private let servers = Mutex<[HTTPServer]>([])
 
+    /// The certificate that each client presented last, by name.
+    package let clients = Mutex<[String: Certificate]>([:])
+
     package init(_ node: any NodeInterface, tls: TLSContext) {
         self.node = node
         self.tls = Mutex(tls)
@@ -29,8 +32,11 @@ package final class APIServer: Sendable {
         let endpoints = APIServer.endpoints(of: node)
         let local = APIResponder(endpoints) { _, _ in Caller(name: "the local operator", role: .operator) }
         try await serve(at: .socket(socket), local)
-        let remote = APIResponder(endpoints) { [node] headers, certificate throws(APIError) in
-            try APIServer.identify(headers, certificate, node.replica.state)
+        let remote = APIResponder(endpoints) { [self] headers, certificate throws(APIError) in
+            if let certificate, let client = ClientIdentity(certificate) {
+                clients.withLock { $0[client.name] = certificate }
+            }
+            return try APIServer.identify(headers, certificate, node.replica.state)
         }
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
     }

@@ -180,6 +180,8 @@ package struct KeyAnswer: Codable, Sendable {
     package var expires: String?
     /// The value for `Authorization: Bearer`. Only in the response that creates the key.
     package var key: String?
+    /// Whether a key of this name existed, whose secret is invalid now. Only in that response too.
+    package var replaced: Bool?
 }
 
 /// Progress of a revision on the cluster's nodes.

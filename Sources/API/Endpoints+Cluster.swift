@@ -97,9 +97,11 @@ struct ClusterEndpoints {
         Endpoint(
             method: .post, path: "/v1/cluster/authorities/rotate", id: "rotate-authority", tag: "cluster",
             summary: "Replace the certificate authority. Nodes renew their certificates automatically.",
-            access: .operator, answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
-        ) { [node] _ in
-            try await node.rotateAuthority()
+            access: .operator,
+            parameters: [.query("days", .integer(0...90), "Time during which both authorities are valid. Default: 7.")],
+            answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
+        ) { [node] call in
+            try await node.rotateAuthority(days: try call.number("days", 0...90) ?? 7)
             return .empty
         }
     }
@@ -151,7 +153,7 @@ struct ClusterEndpoints {
         ) { [node] call in
             let request: KeyRequest = try call.decode()
             guard isValidName(request.name) else {
-                throw APIError.invalid(request.name, "isn't a valid name", "use up to 63 letters, digits, -, _ and .")
+                throw APIError.invalid(request.name, "isn't a valid name", nameRule)
             }
             guard let role = AccessRole(request.role) else {
                 throw APIError.invalid(
@@ -162,9 +164,12 @@ struct ClusterEndpoints {
             let key = AccessKey(
                 name: request.name, role: role, secretHash: Cryptography.sha256(secret), created: now,
                 expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)
+            let exists = try await ObjectEndpoints.state(call, node).keys[key.name] != nil
             _ = try await ObjectEndpoints.submit([.putKey(key)], [], node)
             let text = AccessKeys.text(name: key.name, secret: secret)
-            return try .json(ClusterEndpoints.answer(key, text), status: 201)
+            var answer = ClusterEndpoints.answer(key, text)
+            answer.replaced = exists
+            return try .json(answer, status: 201)
         }
     }
 

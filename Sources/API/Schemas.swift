@@ -183,6 +183,7 @@ enum Schemas {
             Property("created", time, required: true, "Creation time."),
             Property("expires", time, "Expiry; absent if it never expires."),
             Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
+            Property("replaced", .boolean, "Whether a key of this name existed. Its secret is invalid now."),
         ])
     static let clientRequest = Schema.named(
         "ClientCertificateRequest",

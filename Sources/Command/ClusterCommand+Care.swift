@@ -67,12 +67,13 @@ extension ClusterCommand {
             @Option(help: "Name of the cluster. Default: its old name.") var cluster: String?
 
             func perform() async throws {
+                try node.checkAddresses(mayComeLater: true)
                 let done = try Founding.restore(
                     file, node.node, cluster: cluster, in: NodeDirectory(node.data))
                 print(
                     """
                     Cluster \(done.cluster) begins with revision \(done.revision); its first node is \(node.name).
-                    Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                    Start it:             \(ClusterCommand.start(node.data))
                     """)
             }
         }
@@ -124,7 +125,7 @@ extension ClusterCommand {
                 \(identity.name) is the only node of the new cluster \(done.cluster).
                 Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
                 Lost: changes that the other nodes committed and \(identity.name) hadn't received.
-                Start it:             selvage node\(data == NodeDirectory.standard ? "" : " --data \(data)")
+                Start it:             \(ClusterCommand.start(data))
                 Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
                 """)
         }
@@ -136,12 +137,16 @@ extension ClusterCommand {
             abstract: "Show authorities and certificates, issue one for a client, or replace the authority.",
             discussion: """
                 Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without
-                interrupting connections. First all nodes trust the new authority. Then it signs a certificate for every node,
-                and the old authority is removed. A node that is down must come back or be removed before the new one signs.
+                interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new
+                certificates. Then nodes change to the new one. A node that is down must come back or be removed first.
                 """)
         @OptionGroup var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Flag(help: "Replace the certificate authority.") var rotate = false
+        @Option(
+            help:
+                "With --rotate: days during which the old authority stays valid. Use 0 if its key may be known to others."
+        ) var graceDays = 7
         @Option(help: "Issue a certificate for a client with this name: NAME.crt, NAME.key and authorities.pem.")
         var issue: String?
         @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
@@ -149,10 +154,7 @@ extension ClusterCommand {
         @Option(help: "Directory for the files.") var out = "."
 
         func perform() async throws {
-            if rotate {
-                try await client.call("POST", "/v1/cluster/authorities/rotate")
-                return print("a new authority takes over; selvage cluster certs shows the progress")
-            }
+            if rotate { return try await startRotation() }
             if let issue { return try await makeClient(issue) }
             let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
@@ -169,6 +171,30 @@ extension ClusterCommand {
                 print("")
                 LabPrinter.table(
                     ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
+            }
+        }
+
+        private func startRotation() async throws {
+            guard (0...90).contains(graceDays) else {
+                throw Complaint("--grace-days \(graceDays): use 0 to 90", ExitStatus.usage)
+            }
+            let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
+            try await client.call("POST", "/v1/cluster/authorities/rotate", query: [("days", "\(graceDays)")])
+            let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
+            try output.show(known) {
+                let end = known.authorities.map(\.expires).min() ?? "?"
+                print(
+                    graceDays == 0
+                        ? "A new authority takes over now."
+                        : "A new authority takes over at \(end). The old one is valid until then; --grace-days 0 ends it now."
+                )
+                print(
+                    "Give all clients the new authorities.pem of a node"
+                        + (keys.isEmpty
+                            ? "." : ", also those with the keys \(keys.map(\.name).joined(separator: ", "))."))
+                print(
+                    "Issue all client certificates again."
+                        + (graceDays == 0 ? "" : " selvage status names the clients that still use an old one."))
             }
         }
 
@@ -214,10 +240,19 @@ extension ClusterCommand {
             @Argument(help: "Its name.") var name: String
             @Option(help: "The key's role: viewer, tenant:NAME or operator.") var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
+            @Flag(help: "Replace the secret of an existing key without a question or a warning.") var renew = false
 
             func perform() async throws {
+                let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
+                let old = renew ? nil : keys.first { $0.name == name }
+                try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
                 let request = KeyRequest(name: name, role: role, days: days)
                 let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
+                if let old {
+                    note(
+                        "warning: replaced key \(name) (\(old.role)): its old secret is refused from now on; --renew confirms that"
+                    )
+                }
                 try output.show(key) { print(key.key ?? "") }
             }
         }

@@ -7,6 +7,7 @@ import Founding
 import Gateway
 import Glibc
 import Manifest
+import Netlink
 import Topology
 import Wire
 
@@ -23,6 +24,31 @@ extension ClusterCommand {
         @Option(help: "Address for tunnels, if it differs; \"none\" for a node that forwards nothing.")
         var tunnelAddress: String?
         @Option(help: "Directory of the node.") var data = NodeDirectory.standard
+
+        @Flag(help: "Accept addresses that this host doesn't have: behind NAT, or configured later.") var anyAddress =
+            false
+
+        /// Refuses addresses at which other nodes wouldn't find this host.
+        ///
+        /// - Parameter mayComeLater: only warns of an address outside the host's networks. A routed underlay adds it when the node starts.
+        func checkAddresses(mayComeLater: Bool) throws {
+            guard !anyAddress, let all = try? RouteNetlink().addresses() else { return }
+            for text in Set([address, tunnelAddress ?? address]).sorted() where !text.hasPrefix("127.") {
+                guard let wanted = IPAddress(text), !all.contains(where: { $0.own == wanted }) else { continue }
+                let others = all.filter {
+                    $0.own.family == wanted.family && $0.link != "lo" && $0.own.v6?.isLinkLocal != true
+                }
+                let reason =
+                    "\(text) is on no interface of this host"
+                    + others.prefix(8).map { "; \($0.link) has \($0.own)" }.joined()
+                guard mayComeLater, !all.contains(where: { $0.network.contains(wanted) }) else {
+                    throw Complaint(
+                        "\(reason)\n    correct it, or add --any-address if the host is behind NAT or gets it later")
+                }
+                note("warning: \(reason)")
+                try confirm("Use it all the same?", false)
+            }
+        }
 
         var node: Founding.Node {
             let host = address.contains(":") && !address.hasPrefix("[") ? "[\(address)]" : address
@@ -45,6 +71,12 @@ extension ClusterCommand {
         }
     }
 
+    /// The command that starts the node of a directory.
+    static func start(_ data: String) -> String {
+        data == NodeDirectory.standard
+            ? "systemctl enable --now selvage    (or: selvage node)" : "selvage node --data \(data)"
+    }
+
     static var hostName: String {
         var buffer = [CChar](repeating: 0, count: 256)
         guard gethostname(&buffer, 255) == 0 else { return "node" }
@@ -64,12 +96,13 @@ extension ClusterCommand {
             guard isValidName(cluster) else {
                 throw Complaint("--cluster \(cluster): use letters, digits, - and .", ExitStatus.usage)
             }
+            try node.checkAddresses(mayComeLater: true)
             let id = try Founding.found(
                 node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds)
             print(
                 """
                 Cluster \(cluster) (\(id)) has its first node, \(node.name).
-                Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                Start it:             \(ClusterCommand.start(node.data))
                 Let others join:      selvage cluster token
                 """)
         }
@@ -100,7 +133,8 @@ extension ClusterCommand {
                 }
                 return
             }
-            let seconds = try parseDuration(ttl)
+            guard let seconds = Fields.milliseconds(in: ttl).map({ Int($0 / 1000) }), (60...604_800).contains(seconds)
+            else { throw Complaint("--ttl \(ttl): use 1m to 7d") }
             let request = TokenRequest(seconds: seconds, role: role)
             let token: TokenAnswer = try await client.value("POST", "/v1/cluster/tokens", body: request)
             try output.show(token) { print(token.token ?? "") }
@@ -125,11 +159,12 @@ extension ClusterCommand {
             guard let parsed = Founding.Token(token) else {
                 throw Complaint("the token is incomplete: copy the whole output of selvage cluster token")
             }
+            if NodeDirectory(node.data).underlayFile(underlay) == nil { try node.checkAddresses(mayComeLater: false) }
             let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
             print(
                 """
                 \(node.name) joined cluster \(cluster) and becomes a \(role).
-                Start it:             selvage node\(node.data == NodeDirectory.standard ? "" : " --data \(node.data)")
+                Start it:             \(ClusterCommand.start(node.data))
                 """)
         }
 
@@ -180,13 +215,4 @@ extension ClusterCommand {
             }
         }
     }
-}
-
-/// Converts a duration such as `90s`, `10m`, `1h` or `2d` to seconds.
-func parseDuration(_ text: String) throws -> Int {
-    let units: [Character: Int] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
-    guard let unit = text.last.flatMap({ units[$0] }), let count = Int(text.dropLast()), count > 0 else {
-        throw ValidationError("\(text): write a time like 90s, 10m, 1h or 2d")
-    }
-    return count * unit
 }

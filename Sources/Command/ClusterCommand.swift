@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import ArgumentParser
+import Fields
+import Topology
 
 /// `selvage cluster`: management of the cluster and its nodes.
 struct ClusterCommand: AsyncParsableCommand {
@@ -112,7 +114,7 @@ struct ClusterCommand: AsyncParsableCommand {
             commandName: "remove", abstract: "Remove a node permanently. Its certificate is refused afterwards.",
             discussion: """
                 A voter may have held the key of the cluster's certificate authority. If you no longer trust the node, replace the
-                authority: selvage cluster certs --rotate.
+                authority: selvage cluster certs --rotate --grace-days 0.
                 """)
         @OptionGroup var client: ClientOptions
         @Argument(help: "The node.") var node: String
@@ -120,6 +122,12 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
 
         func perform() async throws {
+            let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
+            if !bound.isEmpty {
+                note(
+                    "ports stay bound to \(node), and work again when a node joins under that name: selvage get ports --host \(node)"
+                )
+            }
             try confirm("Remove \(node) permanently?", yes)
             try await client.call(
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])

@@ -143,7 +143,7 @@ package enum Founding {
         }
 
         package init?(_ text: String) {
-            let halves = text.split(separator: "@", maxSplits: 1)
+            let halves = text.filter { !$0.isWhitespace }.split(separator: "@", maxSplits: 1)
             guard halves.count == 2 else { return nil }
             let parts = halves[0].split(separator: ".")
             guard parts.count == 4, parts[0] == "selvage-join", let secret = bytes(hexadecimal: parts[2]),

@@ -8,6 +8,7 @@ import NIOPosix
 import Store
 import TLS
 import Topology
+import Wire
 
 /// Recovery of a cluster that lost its majority of voters. A surviving node, or a snapshot, becomes the first node of a new cluster with
 /// the old topology.
@@ -103,6 +104,10 @@ extension Founding {
             if case .members = entry.content { entry.content = .nothing }
             _ = try state.apply(entry)
         }
+        // A manifest may have changed the address since the node joined.
+        if let host = state.topology.hosts[identity.name] {
+            identity.tunnelAddress = host.tunnelAddresses["default"]?.description
+        }
         try directory.mark("recovering")
         let new = try refound(state, identity, directory, at: state.applied, lifetime)
         try store.overwrite(with: new.state)
@@ -126,6 +131,14 @@ extension Founding {
             throw NodeError("\(directory.path): it already belongs to a node", "name another directory with --data")
         }
         let (state, summary) = try SnapshotFile.read(file)
+        if let address = node.tunnelAddress.flatMap({ IPAddress($0) }),
+            let other = state.topology.hosts.values.first(where: { $0.tunnelAddresses.values.contains(address) }),
+            other.name != node.name
+        {
+            throw NodeError(
+                "\(address) is the address of host \(other.name) in this snapshot",
+                "take its place and its ports with --name \(other.name), or use another address")
+        }
         try directory.create()
         // Remove the store of an interrupted restore. No node uses it.
         directory.removeStore()

@@ -86,7 +86,8 @@ final class Certificates: Sendable {
         // The signer's clock was ahead, so other nodes don't accept the certificate yet.
         if current.withLock({ $0.certificate.notBefore }) > wallSeconds() { return true }
         if record.authority != active.fingerprint { return true }
-        return record.notAfter - wallSeconds() < lifetime / 3 && record.notAfter < active.notAfter
+        return record.notAfter - wallSeconds() < lifetime / 3
+            && record.notAfter < (try? Certificate(pem: active.certificate))?.notAfter ?? 0
     }
 
     /// Makes a new key, has `sign` issue a certificate for it, and installs both.
@@ -153,7 +154,10 @@ final class Certificates: Sendable {
     func sign(
         _ request: CertificateRequest, client: ClientIdentity, days: Int, _ state: ClusterState
     ) throws -> Certificate {
-        guard let authority = try signer(state) else { throw Certificates.noKey }
+        // During a rotation the new authority signs, so that the certificate outlasts it.
+        guard let record = state.authorities.values.first(where: { $0.state == .trusted }) ?? state.activeAuthority,
+            let authority = try directory.authority(try Certificate(pem: record.certificate))
+        else { throw Certificates.noKey }
         let now = wallSeconds()
         var names = CertificateNames(commonName: client.name)
         names.uris = [client.uri]

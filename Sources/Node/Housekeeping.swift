@@ -175,6 +175,11 @@ final class Housekeeping: NodeService {
             "certificates",
             ending.isEmpty
                 ? nil : "certificates end soon and do not renew themselves: \(ending.joined(separator: ", "))")
+        if let next = state.authorities.values.first(where: { $0.state == .trusted }),
+            let end = state.activeAuthority?.notAfter
+        {
+            return warnOfClients(without: next, until: end)
+        }
         let authorities = state.authorities.values.filter { $0.state == .active && $0.notAfter - now < 30 * 86_400 }
         context.replica.alarm(
             "authority",
@@ -183,11 +188,29 @@ final class Housekeeping: NodeService {
             })
     }
 
+    /// Names the clients of this node whose certificates a rotation will end.
+    private func warnOfClients(without next: AuthorityRecord, until end: Int64) {
+        guard let authority = try? Certificate(pem: next.certificate) else { return }
+        let names = server.clients.withLock { $0 }.filter { !authority.hasSigned($0.value) }.keys.sorted()
+        context.replica.alarm(
+            "authority",
+            names.isEmpty
+                ? nil
+                : "the client certificates of \(names.joined(separator: ", ")) end at \(rfc3339(end)): selvage cluster certs --issue NAME"
+        )
+    }
+
     /// Advances a rotation of the authority by one step. First all nodes trust the new authority, then it signs. The old one is
     /// deleted when no node has a certificate from it. A node that is down delays this until it returns or is removed.
     private func advanceRotation() async throws {
         let state = context.replica.state
         if var next = state.authorities.values.first(where: { $0.state == .trusted }) {
+            // Clients get until the old authority's end to trust the new one. Rotations that version 0.2 began have set no end.
+            if let old = state.activeAuthority, old.notAfter > wallSeconds(),
+                try old.notAfter < Certificate(pem: old.certificate).notAfter
+            {
+                return
+            }
             // Every node must trust it first. Otherwise a node could no longer connect to those that use it, and never learn of it.
             // Voters also need its key, because they sign.
             let fingerprint = Array(next.fingerprint.utf8)

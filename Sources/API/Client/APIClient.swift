@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FoundationEssentials
+import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -145,11 +146,12 @@ package struct ClientError: Error, Sendable, CustomStringConvertible {
     init(describing error: any Error, _ target: APIClient.Target) {
         switch target {
         case .socket(let path):
-            let reason = (error as? IOError).map { $0.errnoCode == 2 || $0.errnoCode == 111 } ?? false
+            let reason = (error as? IOError).map { $0.errnoCode == ENOENT || $0.errnoCode == ECONNREFUSED } ?? false
             description =
                 reason
                 ? "no node answers at \(path)\n    start it (selvage node, or systemctl start selvage), or name another with --socket or --server"
                 : "cannot reach \(path): \(connectionFailure(error))"
+                    + ((error as? IOError)?.errnoCode == EACCES ? "\n    use sudo" : "")
         case .tls(let host, let port, _, _):
             description = "cannot reach \(host):\(port): \(connectionFailure(error))"
         }

@@ -51,5 +51,12 @@ extension StatusAnswer {
         problems += [agent.tunnelProblem, agent.meterProblem, agent.queueProblem, agent.collectorProblem].compactMap(
             \.self)
         problems += replica?.alarms ?? []
+        guard staleSeconds != nil else { return }
+        let nodes = node.replica.state.nodes
+        for peer in replica?.peers ?? [] {
+            if let problem = peer.problem {
+                problems.append("can't reach \(nodes[peer.id]?.name ?? "a node"): \(problem)")
+            }
+        }
     }
 }

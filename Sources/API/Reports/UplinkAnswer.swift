@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Gateway
+import Topology
 import Wire
 
 /// Status of a routing daemon on a node's host.
@@ -44,7 +46,13 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
 
 extension UplinkAnswer {
     package static func all(_ node: any ReportSource) async -> [UplinkAnswer] {
-        await node.daemons().sorted { $0.key < $1.key }.map { port, daemon in
+        var daemons = await node.daemons()
+        let topology = node.agent.topology
+        for binding in node.agent.bindings() where topology.ports[binding.port]?.uplink != nil {
+            guard let problem = binding.problem else { continue }
+            daemons["\(binding.port)", default: DaemonStatus(failure: problem)].problem = problem
+        }
+        return daemons.sorted { $0.key < $1.key }.map { port, daemon in
             let peers = daemon.peers.map { peer in
                 Peer(
                     address: peer.address, system: peer.system, state: peer.state,

@@ -139,15 +139,21 @@ extension NodeReports {
         }
         text.gauge("selvage_tenant_rows", "Rows that were created at a tenant's ports on this host.", counts)
         text.counter("selvage_tenant_refused_total", "Rows refused because of the tenant's share.", refused)
+        // Tenants may use the same address.
+        let routers = Dictionary(topology.routers.keys.map { (Wire.Tag.router($0), $0.description) }) { first, _ in
+            first
+        }
+        let leased = pools.filter { !$0.blocks.isEmpty }.compactMap { pool in
+            routers[pool.key.zone].map {
+                (pool: pool, labels: [("router", $0), ("address", pool.key.address.description)])
+            }
+        }
         text.gauge(
             "selvage_translation_ports", "Ports that this host has leased for source translation.",
-            pools.filter { !$0.blocks.isEmpty }.map { pool in
-                .init(
-                    pool.blocks.count * PortBlock.size, ("address", pool.key.address.description))
-            })
+            leased.map { .init(Double($0.pool.blocks.count * PortBlock.size), $0.labels) })
         text.gauge(
             "selvage_translation_ports_used", "Connections from this host that use a leased port.",
-            pools.filter { !$0.blocks.isEmpty }.map { .init($0.used, ("address", $0.key.address.description)) })
+            leased.map { .init(Double($0.pool.used), $0.labels) })
         guard let journal = flowState.journalStatus else { return }
         text.gauge("selvage_journal_load_seconds", "Time it took to restore the journal.", [.init(journal.loadSeconds)])
         text.gauge(

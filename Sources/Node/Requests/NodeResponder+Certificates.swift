@@ -3,6 +3,7 @@ import API
 import Consensus
 import Fields
 import Founding
+import Linux
 import Store
 import TLS
 import Topology
@@ -25,17 +26,28 @@ extension NodeResponder {
     }
 
     /// Starts to replace the signing authority. ``Housekeeping`` completes it.
-    func rotateAuthority() async throws {
+    func rotateAuthority(days: Int) async throws {
         try await replica.barrier()
         let state = replica.state
-        guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil else {
+        guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil,
+            var old = state.activeAuthority
+        else {
             throw Certificates.noKey
         }
+        // Nodes need time to renew their certificates before the old authority expires.
+        let latest = try Certificate(pem: old.certificate).notAfter - 86_400
+        old.notAfter = min(old.notAfter, latest, wallSeconds() + Int64(days) * 86_400)
         for other in state.authorities.values where other.state != .active {
             if other.state == .trusted, !(await isKeyKept(other)) {
                 // No reachable node has its key, so it can never sign.
                 try await submit([.deleteAuthority(other.fingerprint)])
                 continue
+            }
+            // A rotation that waits for clients can be brought forward. Once it is due, putting the old authority could undo it.
+            if other.state == .trusted, let due = state.activeAuthority?.notAfter, old.notAfter < due,
+                due > wallSeconds() + Founding.clockSkew
+            {
+                return try await submit([.putAuthority(old)])
             }
             throw StoreRefusal.refused(
                 "authority \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
@@ -44,11 +56,12 @@ extension NodeResponder {
         let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "")
         try Founding.write(authority, context.configuration.directory)
         try await submit([
+            .putAuthority(old),
             .putAuthority(
                 AuthorityRecord(
                     fingerprint: hexadecimal(authority.certificate.fingerprint),
                     certificate: try authority.certificate.pem(), state: .trusted,
-                    notAfter: authority.certificate.notAfter))
+                    notAfter: authority.certificate.notAfter)),
         ])
     }
 
@@ -65,10 +78,12 @@ extension NodeResponder {
 
     func signClient(_ request: ClientCertificateRequest) async throws -> ClientCertificateAnswer {
         let state = replica.state
-        guard let role = AccessRole(request.role), isValidName(request.name) else {
+        guard isValidName(request.name) else {
+            throw APIError(.invalid, [Problem("\"\(request.name)\"", "isn't a valid name", remedy: nameRule)])
+        }
+        guard let role = AccessRole(request.role) else {
             throw APIError(
-                422, "invalid", "Invalid object",
-                "name must be a valid name, and role viewer, tenant:NAME or operator")
+                .invalid, [Problem(request.role, "isn't a role", remedy: "use viewer, tenant:NAME or operator")])
         }
         let client = ClientIdentity(cluster: context.identity.cluster, name: request.name, role: role)
         let certificate: Certificate

@@ -82,17 +82,40 @@ extension NodeResponder {
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
             notAfter: certificate.notAfter)
-        try await submit([
-            .join(
-                token: request.token, secretHash: Cryptography.sha256(secret), record,
-                Topology().host(request.name, at: request.tunnelAddress))
-        ])
+        try await submit(
+            try release(addressOf: request) + [
+                .join(
+                    token: request.token, secretHash: Cryptography.sha256(secret), record,
+                    Topology().host(request.name, at: request.tunnelAddress))
+            ])
         let state = replica.state
         let peers = state.nodes.values.filter { $0.id != record.id }.map { ($0.id.description, $0.peerAddress) }
         return JoinAnswer(
             cluster: context.identity.cluster, certificate: try certificate.pem(),
             authorities: state.authorities.values.map(\.certificate).joined(),
             role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers))
+    }
+
+    /// Deletes the host of a removed node, if a new node has its address and no machine is left there.
+    private func release(addressOf request: JoinRequest) throws -> [Transaction.Operation] {
+        let state = replica.state
+        guard let address = request.tunnelAddress.flatMap({ IPAddress($0) }),
+            let old = state.topology.hosts.values.first(where: { $0.tunnelAddresses.values.contains(address) }),
+            old.name != request.name
+        else { return [] }
+        let monitors = state.topology.monitors(on: old.key)
+        let ports = state.topology.keys(of: Port.kind, tenant: nil, host: old.name).filter { !monitors.contains($0) }
+        let hasNode = state.node(named: old.name) != nil
+        if !hasNode, ports.isEmpty, state.removed.values.contains(where: { $0.name == old.name }) {
+            return (monitors + [old.key]).map { .delete($0, cascade: false) }
+        }
+        let remedy =
+            hasNode
+            ? "choose another address; or if that node is gone for good: selvage cluster remove \(old.name)"
+            : "take its place with --name \(old.name); or unbind its ports (selvage get ports --host \(old.name)), then selvage delete host \(old.name)"
+        throw APIError(
+            hasNode ? .refused : .invalid,
+            [Problem(request.name, "\(address) is already the address of host \(old.name)", remedy: remedy)])
     }
 
     /// Throws if the voters that are up would be no majority of the voters that remain without a node.
