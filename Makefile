@@ -20,7 +20,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade examples kernel guests bench fuzz install clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade examples kernel guests bench fuzz install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -102,7 +102,7 @@ fuzz: setup-build    ## any bytes into any parser, for FUZZ_SECONDS (60)
 	SWIFT_BACKTRACE=enable=no .build-fuzz/release/selvage-fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=4096 \
 		-artifact_prefix=.build-fuzz/ .build-fuzz/corpus Tests/Fuzz/Corpus
 
-install: build       ## binary and completions under PREFIX, a systemd unit in /lib/systemd/system, /etc/selvage; all below DESTDIR
+install: build       ## binary and completions under PREFIX, a systemd unit in /usr/lib/systemd/system, /etc/selvage; all below DESTDIR
 	install -D -m 755 $(BIN) $(DESTDIR)$(PREFIX)/bin/selvage
 	strip --strip-debug $(DESTDIR)$(PREFIX)/bin/selvage
 	install -d $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions \
@@ -110,7 +110,13 @@ install: build       ## binary and completions under PREFIX, a systemd unit in /
 	$(BIN) --generate-completion-script bash >$(DESTDIR)$(PREFIX)/share/bash-completion/completions/selvage
 	$(BIN) --generate-completion-script zsh >$(DESTDIR)$(PREFIX)/share/zsh/site-functions/_selvage
 	$(BIN) --generate-completion-script fish >$(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/selvage.fish
-	sed 's|@PREFIX@|$(PREFIX)|' .ci/selvage.service.in | install -D -m 644 /dev/stdin $(DESTDIR)/lib/systemd/system/selvage.service
+	sed 's|@PREFIX@|$(PREFIX)|' .ci/selvage.service.in | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/systemd/system/selvage.service
+	[ -e $(DESTDIR)/etc/selvage/node.env ] || install -m 644 .ci/node.env $(DESTDIR)/etc/selvage/
+	@echo "Next: selvage cluster init --address ADDRESS, or selvage cluster join; see docs/first-cluster.md"
+
+uninstall:           ## remove what install made, except /etc/selvage; a node's files stay
+	rm -f $(DESTDIR)/usr/lib/systemd/system/selvage.service $(addprefix $(DESTDIR)$(PREFIX)/,bin/selvage \
+		share/bash-completion/completions/selvage share/zsh/site-functions/_selvage share/fish/vendor_completions.d/selvage.fish)
 
 clean:               ## remove what was built
 	swift package clean

@@ -40,24 +40,37 @@ struct NodeCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
+        let service = ServiceManager()
         try await reporting {
-            var configuration = NodeConfiguration(directory: NodeDirectory(data), socket: socket)
-            configuration.datapath = datapath
-            configuration.threads = threads
-            configuration.joinsSegments = largeSegments
-            configuration.certificateLifetime = certificateSeconds
-            configuration.underlay = try configuration.directory.underlayFile(underlay).map {
-                try ManifestReader.readUnderlay(path: $0)
+            do { try await serve(service) } catch  where service.isPresent {
+                service.log("error: \(error)")
+                service.notify("STATUS=" + "\(error)".split(separator: "\n    ").joined(separator: "; "))
+                // Another directory may be on a disk that is mounted later.
+                throw data == NodeDirectory.standard && !NodeDirectory(data).isInUse
+                    ? ExitCode(ServiceManager.notConfigured) : .failure
             }
-            limitHeaps()
-            try Signals.startCatching()
-            raiseOpenFiles()
-            let node = try Node(configuration) { say($0) }
-            try await node.start()
-            say("node \(node.name) is ready")
-            await waitForEnd()
-            await node.stop()
         }
+    }
+
+    private func serve(_ service: ServiceManager) async throws {
+        var configuration = NodeConfiguration(directory: NodeDirectory(data), socket: socket)
+        configuration.datapath = datapath
+        configuration.threads = threads
+        configuration.joinsSegments = largeSegments
+        configuration.certificateLifetime = certificateSeconds
+        configuration.underlay = try configuration.directory.underlayFile(underlay).map {
+            try ManifestReader.readUnderlay(path: $0)
+        }
+        limitHeaps()
+        try Signals.startCatching()
+        raiseOpenFiles()
+        let node = try Node(configuration) { service.log($0) }
+        try await node.start()
+        service.log("node \(node.name) is ready")
+        service.notify("READY=1\nSTATUS=node \(node.name) forwards")
+        await waitForEnd()
+        service.notify("STOPPING=1")
+        await node.stop()
     }
 }
 
@@ -80,10 +93,4 @@ private func waitForEnd() async {
         }
         if (try? NamedThread("sel-signals", wait)) == nil { continuation.resume() }
     }
-}
-
-/// Writes a line to the log, without the buffering that `print` has for files and pipes.
-private func say(_ line: String) {
-    let bytes = Array((line + "\n").utf8)
-    _ = write(1, bytes, bytes.count)
 }
