@@ -11,7 +11,7 @@ struct BGPCommand: AsyncParsableCommand {
         subcommands: [Status.self], defaultSubcommand: Status.self)
 
     /// `selvage bgp status`.
-    struct Status: AsyncParsableCommand {
+    struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Show uplinks and their BGP sessions, and why one isn't established.",
             discussion: """
@@ -19,9 +19,9 @@ struct BGPCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var node: NodeOptions
-        @Flag(help: "Print JSON.") var json = false
+        @OptionGroup var output: OutputOptions
 
-        func run() async throws { try await node.report(Questions.uplinks, json: json, show: show) }
+        func perform() async throws { try await node.report(Questions.uplinks, output: output, show: show) }
 
         private func show(_ answers: [(host: String, answer: [UplinkAnswer])]) {
             let uplinks = answers.flatMap { host, list in list.map { (host, $0) } }
@@ -31,7 +31,7 @@ struct BGPCommand: AsyncParsableCommand {
                     uplink.isRunning
                     ? "\(uplink.routes) routes" + (uplink.failures > 0 ? ", daemon ended \(uplink.failures) times" : "")
                     : "the daemon does not run"
-                print("\(uplink.port)" + (host.isEmpty ? "" : " on \(host)") + ": \(daemon)")
+                print("\(uplink.port) on \(host): \(daemon)")
                 if uplink.port != UplinkAnswer.evpn {
                     print(
                         "  announces "
@@ -39,7 +39,7 @@ struct BGPCommand: AsyncParsableCommand {
                 }
                 if let problem = uplink.problem { print("  problem: \(problem)") }
                 if uplink.peers.isEmpty { continue }
-                LabPrinter.table(
+                output.table(
                     ["PEER", "AS", "STATE", "SINCE", "RECEIVED", "ACCEPTED", "TOLD", "BFD", "LAST ERROR"],
                     uplink.peers.map { peer in
                         [

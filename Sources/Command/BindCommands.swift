@@ -30,7 +30,7 @@ private enum Binding {
                 let response = try await client.ask {
                     try await $0.call("PUT", path, query: query, headers: [("If-Match", "\(revision)")], body: sent)
                 }
-                return try JSONDecoder().decode(ChangeAnswer.self, from: Data(response.body))
+                return try ChangeAnswer(response)
             } catch let error as APIRefusal where error.status == 412 { refused = (configured, error) }
         }
     }
@@ -48,11 +48,12 @@ struct BindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "bind", abstract: "Bind a port to an interface of a host.",
         discussion: """
-            For hooks of hypervisors: when a machine starts, with its tap device. The interface may come later than the
+            For hooks of hypervisors: when a machine starts, with its tap device. The interface may come later than the \
             binding. A port that is bound elsewhere moves; see selvage migrate.
 
             """ + ExitStatus.help)
-    @OptionGroup var client: ClientOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Argument(help: "The host.") var host: String
@@ -62,7 +63,9 @@ struct BindCommand: ReportingCommand {
         let answer = try await Binding.change(port, client, waiting.query) {
             ($0["host"], $0["interface"]) = (.string(host), .string(interface))
         }
-        print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
+        try output.show(answer) {
+            print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
+        }
         try waiting.report(answer.wait)
         if answer.wait != nil { await Binding.noteProblem(of: port, on: host, client) }
     }
@@ -73,7 +76,8 @@ struct UnbindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "unbind", abstract: "Unbind a port from its interface.",
         discussion: "For hooks of hypervisors: when a machine has stopped.\n\n" + ExitStatus.help)
-    @OptionGroup var client: ClientOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.") var from: String?
@@ -84,10 +88,12 @@ struct UnbindCommand: ReportingCommand {
             isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
             if !isElsewhere { (resource["host"], resource["interface"]) = (nil, nil) }
         }
-        print(
-            isElsewhere
-                ? "\(port) is not bound to \(from ?? "")"
-                : "\(port) is bound to nothing, revision \(answer.revision)")
+        try output.show(answer) {
+            print(
+                isElsewhere
+                    ? "\(port) is not bound to \(from ?? "")"
+                    : "\(port) is bound to nothing, revision \(answer.revision)")
+        }
         try waiting.report(answer.wait)
     }
 }
@@ -97,14 +103,15 @@ struct MigrateCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "migrate", abstract: "Move a port to another host, its connections with it.",
         discussion: """
-            The other host knows the connections before the port moves; then every host that has flows to the port sends
+            The other host knows the connections before the port moves; then every host that has flows to the port sends \
             them there. No gratuitous ARP is needed. Returns when all running nodes have applied the change.
 
-            Call it when the machine has stopped at the old host and is about to go on at the new one. The interface there
+            Call it when the machine has stopped at the old host and is about to go on at the new one. The interface there \
             may come later.
 
             """ + ExitStatus.help)
-    @OptionGroup var client: ClientOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
     @Option(help: "Seconds to wait at most.") var waitSeconds = 10
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Argument(help: "The host that it moves to.") var host: String
@@ -122,10 +129,12 @@ struct MigrateCommand: ReportingCommand {
             old = from
             (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))
         }
-        print(
-            old == host
-                ? "\(port) is at \(host) already"
-                : "\(port) moved from \(old) to \(host), revision \(answer.revision)")
+        try output.show(answer) {
+            print(
+                old == host
+                    ? "\(port) is at \(host) already"
+                    : "\(port) moved from \(old) to \(host), revision \(answer.revision)")
+        }
         var options = WaitOptions()
         options.waitSeconds = waitSeconds
         try options.report(answer.wait)

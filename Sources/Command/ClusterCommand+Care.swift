@@ -18,7 +18,7 @@ extension ClusterCommand {
 
         struct Save: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "save", abstract: "Save a snapshot to a file.")
-            @OptionGroup var client: ClientOptions
+            @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "The file.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
 
@@ -59,7 +59,7 @@ extension ClusterCommand {
             static let configuration = CommandConfiguration(
                 commandName: "restore", abstract: "Create a new cluster with one node from a snapshot.",
                 discussion: """
-                    The new cluster has a new id and a new certificate authority, so nodes of the old one are refused. It keeps
+                    The new cluster has a new id and a new certificate authority, so nodes of the old one are refused. It keeps \
                     the virtual network and the API keys. Let the other nodes join again.
                     """)
             @Argument(help: "The file.") var file: String
@@ -84,9 +84,9 @@ extension ClusterCommand {
             commandName: "recover",
             abstract: "Create a new cluster from one surviving node, when a majority of the voters is lost for good.",
             discussion: """
-                Stop the node of the survivor, then run this there. The survivor becomes the only node of a new cluster, with
-                a new id and a new certificate authority, and keeps its state. Changes that the other nodes acknowledged but
-                that hadn't reached it are lost. All other nodes must be wiped and join again. Choose the survivor with the
+                Stop the node of the survivor, then run this there. The survivor becomes the only node of a new cluster, with \
+                a new id and a new certificate authority, and keeps its state. Changes that the other nodes acknowledged but \
+                that hadn't reached it are lost. All other nodes must be wiped and join again. Choose the survivor with the \
                 longest log: selvage cluster status shows it on each.
                 """)
         @Option(help: "Directory of the node.") var data = NodeDirectory.standard
@@ -136,11 +136,11 @@ extension ClusterCommand {
             commandName: "certs",
             abstract: "Show authorities and certificates, issue one for a client, or replace the authority.",
             discussion: """
-                Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without
-                interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new
+                Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without \
+                interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new \
                 certificates. Then nodes change to the new one. A node that is down must come back or be removed first.
                 """)
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Flag(help: "Replace the certificate authority.") var rotate = false
         @Option(
@@ -165,11 +165,11 @@ extension ClusterCommand {
             let nodes = Dictionary(
                 cluster.nodes.map { ($0.name, $0.certificateExpires) }, uniquingKeysWith: { a, _ in a })
             try output.show(Shown(authorities: known.authorities, nodes: nodes)) {
-                LabPrinter.table(
+                output.table(
                     ["AUTHORITY", "STATE", "ENDS"],
                     known.authorities.map { [String($0.fingerprint.prefix(32)), $0.state, $0.expires] })
                 print("")
-                LabPrinter.table(
+                output.table(
                     ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
             }
         }
@@ -219,15 +219,15 @@ extension ClusterCommand {
         struct List: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "list", abstract: "List the keys, without their secrets.")
-            @OptionGroup var client: ClientOptions
+            @OptionGroup(title: "Connection") var client: ClientOptions
             @OptionGroup var output: OutputOptions
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
                 try output.show(keys) {
-                    LabPrinter.table(
+                    output.table(
                         ["NAME", "ROLE", "CREATED", "EXPIRES"],
-                        keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never"] })
+                        keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never"] }, none: "no keys")
                 }
             }
         }
@@ -235,7 +235,7 @@ extension ClusterCommand {
         struct Create: ReportingCommand {
             static let configuration = CommandConfiguration(
                 commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.")
-            @OptionGroup var client: ClientOptions
+            @OptionGroup(title: "Connection") var client: ClientOptions
             @OptionGroup var output: OutputOptions
             @Argument(help: "Its name.") var name: String
             @Option(help: "The key's role: viewer, tenant:NAME or operator.") var role = "viewer"
@@ -259,7 +259,7 @@ extension ClusterCommand {
 
         struct Delete: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a key.")
-            @OptionGroup var client: ClientOptions
+            @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "Its name.") var name: String
 
             func perform() async throws {

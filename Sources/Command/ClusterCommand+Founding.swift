@@ -111,7 +111,7 @@ extension ClusterCommand {
     struct Token: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "token", abstract: "Create a token for a single node to join; or list or delete tokens.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Option(help: "How long the token is valid: 90s, 10m, 1h, 2d.") var ttl = "1h"
         @Option(help: "Role of the new node: voter, learner, or auto (a voter while there are fewer than five).")
@@ -127,9 +127,9 @@ extension ClusterCommand {
             if list {
                 let tokens: [TokenAnswer] = try await client.value("GET", "/v1/cluster/tokens")
                 try output.show(tokens) {
-                    LabPrinter.table(
+                    output.table(
                         ["ID", "ROLE", "EXPIRES", "USED BY"],
-                        tokens.map { [$0.id, $0.role, $0.expires, $0.usedBy ?? "-"] })
+                        tokens.map { [$0.id, $0.role, $0.expires, $0.usedBy ?? "-"] }, none: "no tokens")
                 }
                 return
             }

@@ -10,10 +10,12 @@ struct ClusterCommand: AsyncParsableCommand {
         commandName: "cluster", abstract: "Create a cluster, let nodes join, and manage its members.",
         discussion: """
             Three nodes from nothing:
-              n1$ selvage cluster init --name n1 --address 192.0.2.1 && selvage node &
+              n1$ selvage cluster init --name n1 --address 192.0.2.1
+              n1$ systemctl enable --now selvage
               n1$ selvage cluster token
-              n2$ selvage cluster join TOKEN --name n2 --address 192.0.2.2 && selvage node &
-              n3$ (a token of its own)
+              n2$ selvage cluster join TOKEN --name n2 --address 192.0.2.2
+              n2$ systemctl enable --now selvage
+              n3$ (the same, with a token of its own)
 
             \(ExitStatus.help)
             """,
@@ -24,19 +26,23 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct List: ReportingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the nodes.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
 
-        func perform() async throws {
+        func perform() async throws { try await Self.show(nil, client, output) }
+
+        /// Lists all nodes, or one.
+        static func show(_ name: String?, _ client: ClientOptions, _ output: OutputOptions) async throws {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-            try output.show(cluster.nodes) {
-                LabPrinter.table(
+            let nodes = try name.map { [try cluster.node(named: $0)] } ?? cluster.nodes
+            try output.show(nodes) {
+                output.table(
                     [
                         "NAME", "ID", "ROLE", "LEADER", "STATUS", "BEHIND", "LAST CONTACT", "GOSSIP",
                         "PEER ADDRESS",
                         "VERSION",
                     ],
-                    cluster.nodes.map { node in
+                    nodes.map { node in
                         let wanted = node.role == node.wanted ? "" : " (to be \(node.wanted))"
                         return [
                             node.name, node.id, node.role + wanted, node.isLeader ? "yes" : "", node.status,
@@ -61,12 +67,12 @@ struct ClusterCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Show the cluster's status: leader, logs, certificates, alarms.",
             discussion: "Exit status 1 when there is an alarm, 5 when there is no leader.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
 
         func perform() async throws {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-            try output.show(cluster) { ClusterPrinter.status(cluster) }
+            try output.show(cluster) { ClusterPrinter.status(cluster, output) }
             if cluster.leader == nil { throw ExitCode(ExitStatus.unavailable) }
             if !cluster.alarms.isEmpty { throw ExitCode(ExitStatus.failed) }
         }
@@ -92,7 +98,7 @@ struct ClusterCommand: AsyncParsableCommand {
     struct Promote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the node doesn't answer.") var force = false
 
@@ -102,7 +108,7 @@ struct ClusterCommand: AsyncParsableCommand {
     struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
 
@@ -113,10 +119,10 @@ struct ClusterCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "remove", abstract: "Remove a node permanently. Its certificate is refused afterwards.",
             discussion: """
-                A voter may have held the key of the cluster's certificate authority. If you no longer trust the node, replace the
+                A voter may have held the key of the cluster's certificate authority. If you no longer trust the node, replace the \
                 authority: selvage cluster certs --rotate --grace-days 0.
                 """)
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
@@ -138,7 +144,7 @@ struct ClusterCommand: AsyncParsableCommand {
     struct Transfer: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "transfer", abstract: "Transfer leadership to another voter.")
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The new leader. Default: the voter with the most recent log.") var node: String?
 
         func perform() async throws {
@@ -155,7 +161,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 Replace the program and restart the node on one host after the other. Until you run this command, each node can \
                 go back to the previous version. Afterwards none can.
                 """)
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
         @Flag(help: "Proceed even if some nodes don't answer.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
 
@@ -172,3 +178,12 @@ struct ClusterCommand: AsyncParsableCommand {
 }
 
 func milliseconds(_ seconds: Double) -> Int { Int((seconds * 1000).rounded()) }
+
+extension ClusterAnswer {
+    func node(named name: String) throws -> NodeAnswer {
+        if let node = nodes.first(where: { $0.name == name }) { return node }
+        throw Complaint(
+            "\(name): there is no such node\n    the nodes are \(nodes.map(\.name).joined(separator: ", "))",
+            ExitStatus.notFound)
+    }
+}

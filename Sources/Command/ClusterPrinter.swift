@@ -3,7 +3,7 @@ import API
 
 /// Prints the cluster's status.
 enum ClusterPrinter {
-    static func status(_ cluster: ClusterAnswer) {
+    static func status(_ cluster: ClusterAnswer, _ output: OutputOptions) {
         let rows: [(name: String, value: String)] = [
             ("cluster", "\(cluster.name) (\(cluster.cluster))"),
             (
@@ -27,7 +27,7 @@ enum ClusterPrinter {
         let upgrade = cluster.upgrade.map { [(name: "upgrade", value: $0)] } ?? []
         for line in Columns.lines(rows + upgrade, least: 16) { print(line) }
         print("")
-        LabPrinter.table(
+        output.table(
             ["NODE", "ROLE", "STATUS", "REPLICATION", "CERTIFICATE ENDS"],
             cluster.nodes.map { node in
                 [

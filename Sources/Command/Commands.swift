@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
+import Fields
 
 /// Commands that query nodes, grouped as in the help.
 package enum Commands {
     package static let topology: [any ParsableCommand.Type] = [
-        ApplyCommand.self, DiffCommand.self, GetCommand.self, DescribeCommand.self, DeleteCommand.self,
+        ApplyCommand.self, DiffCommand.self, CheckCommand.self, GetCommand.self, DescribeCommand.self,
+        DeleteCommand.self,
         BindCommand.self,
         UnbindCommand.self, MigrateCommand.self, MemberCommand.self, ExportCommand.self, WatchCommand.self,
         TopologyCommand.self,
@@ -15,4 +17,17 @@ package enum Commands {
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self
+
+    /// The message for arguments that begin with an unknown subcommand.
+    package static func misspelling(in arguments: ArraySlice<String>, of command: any ParsableCommand.Type) -> String? {
+        let known = command.configuration.subcommands
+        guard let word = arguments.first, !word.hasPrefix("-"), word != "help", !known.isEmpty else { return nil }
+        if let next = known.first(where: { $0.configuration.commandName == word }) {
+            return misspelling(in: arguments.dropFirst(), of: next)
+        }
+        // The word may be an argument of the default.
+        if command.configuration.defaultSubcommand != nil { return nil }
+        let names = known.map { $0.configuration }.filter(\.shouldDisplay).compactMap(\.commandName)
+        return "\(word) isn't a command: \(suggestion(word, names))"
+    }
 }

@@ -101,12 +101,11 @@ struct LabCommand: AsyncParsableCommand {
     struct Status: ParsableCommand {
         static let configuration = CommandConfiguration(commandName: "status", abstract: "Show hosts and machines.")
         @OptionGroup var options: Options
-        @Flag(help: "Print JSON.") var json = false
+        @OptionGroup var output: OutputOptions
 
         mutating func run() throws {
             guard case .status(let status) = try Lab.running(options.name).ask(.status) else { return }
-            if json { return try printJSON(status) }
-            LabPrinter.status(status)
+            try output.show(status) { LabPrinter.status(status) }
         }
     }
 
@@ -116,13 +115,13 @@ struct LabCommand: AsyncParsableCommand {
             abstract: "Check what the manifest expects: who must reach whom, and who must not.",
             discussion: "Exit status 0 when everything is as expected, 1 when something is not.")
         @OptionGroup var options: Options
-        @Flag(help: "Print JSON.") var json = false
+        @OptionGroup var output: OutputOptions
 
         mutating func run() throws {
             let lab = try Lab.running(options.name)
-            if json {
+            if !output.isTable {
                 guard case .check(let results) = try lab.ask(.check) else { return }
-                try printJSON(results)
+                try output.show(results) {}
                 if !results.allSatisfy(\.isRight) { throw ExitCode(1) }
             } else if try !LabPrinter.check(lab) {
                 throw ExitCode(1)
@@ -213,7 +212,7 @@ struct LabCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "partition", abstract: "Cut the underlay: hosts of different groups can't reach each other.",
             discussion: """
-                Hosts that are not named form a group of their own. --zone cuts only one tunnel zone, as if one of several switches
+                Hosts that are not named form a group of their own. --zone cuts only one tunnel zone, as if one of several switches \
                 failed. selvage lab heal ends the partition.
 
                   selvage lab partition h1,h2 h3

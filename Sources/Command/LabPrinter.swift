@@ -77,8 +77,8 @@ enum LabPrinter {
             address = plan.machines[path]?.addresses.first?.address.description ?? ""
         }
         if address.isEmpty { address = plan.machines[first]?.gateways.first?.description ?? "10.0.0.1" }
-        // A single lab needs no name.
-        let isOnly = ((try? Lab.runningNames()) ?? []).count < 2
+        // A single lab needs no name, unless the host has a node.
+        let isOnly = !ClientOptions.hasNode && ((try? Lab.runningNames()) ?? []).count < 2
         let name = isOnly ? "" : " --lab \(lab.directory.name)"
         print(
             """

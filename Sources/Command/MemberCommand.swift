@@ -12,10 +12,10 @@ struct MemberCommand: ReportingCommand {
         commandName: "member",
         abstract: "Show, change, add or remove the members of a pool.",
         discussion: """
-            TCP connections stay where they are when a member drains, goes down or gets another weight; a member that is removed
+            TCP connections stay where they are when a member drains, goes down or gets another weight; a member that is removed \
             loses its own.
 
-            CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while
+            CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while \
             CONFIGURED is up and HEALTH isn't down.
 
               selvage member shop/www
@@ -25,7 +25,7 @@ struct MemberCommand: ReportingCommand {
 
             \(ExitStatus.help)
             """)
-    @OptionGroup var client: ClientOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "The pool, as tenant/pool.") var pool: String
@@ -60,7 +60,7 @@ struct MemberCommand: ReportingCommand {
         let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
         let members: [MemberAnswer] = try await client.value("GET", path)
         try output.show(members) {
-            LabPrinter.table(
+            output.table(
                 ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"],
                 members.flatMap { one in
                     let known = [
@@ -70,7 +70,7 @@ struct MemberCommand: ReportingCommand {
                     return one.views.map {
                         known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"]
                     }
-                })
+                }, none: "no members")
             // Scripts read lines of members.
             if isatty(STDOUT_FILENO) == 1 { print("\n\(Self.summary(members))") }
         }
@@ -119,9 +119,9 @@ struct MemberCommand: ReportingCommand {
             try await $0.call(
                 "PUT", path, query: waiting.query, headers: [("If-Match", "\(revision)")], body: sent)
         }
-        let answer = try JSONDecoder().decode(ChangeAnswer.self, from: Data(response.body))
+        let answer = try ChangeAnswer(response)
         let what = remove ? "is out of" : add ? "is in" : "is set in"
-        print("\(member) \(what) \(pool), revision \(answer.revision)")
+        try output.show(answer) { print("\(member) \(what) \(pool), revision \(answer.revision)") }
         try waiting.report(answer.wait)
     }
 

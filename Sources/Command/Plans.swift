@@ -26,10 +26,8 @@ enum Plans {
         if let text = plan.note { note(text) }
         if plan.items.isEmpty { return print("nothing to change, revision \(plan.revision)") }
         let text = "\(counts[0]) to create, \(counts[1]) to change, \(counts[2]) to delete"
-        print(
-            plan.applied
-                ? "done: \(text.replacingOccurrences(of: "to ", with: "")), revision \(plan.revision)" : "plan: \(text)"
-        )
+        let done = "\(counts[0]) created, \(counts[1]) changed, \(counts[2]) deleted"
+        print(plan.applied ? "done: \(done), revision \(plan.revision)" : "plan: \(text)")
     }
 
     /// One line for each object. A single change is on the same line; several changes follow below.

@@ -12,30 +12,30 @@ struct StateCommand: AsyncParsableCommand {
 }
 
 extension StateCommand {
-    struct List: AsyncParsableCommand {
+    struct List: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "list",
             abstract: "List tracked connections, address translations, DHCP leases and multicast members.",
             discussion: """
-                A connection is tracked if a rule of a device depends on it. ZONE is that device. Translated connections are listed
-                with their router. Leases and multicast members are known on all hosts until they expire. PORTS are leased to the host
+                A connection is tracked if a rule of a device depends on it. ZONE is that device. Translated connections are listed \
+                with their router. Leases and multicast members are known on all hosts until they expire. PORTS are leased to the host \
                 for source translation: no other host uses them.
                 """)
 
         @OptionGroup var node: NodeOptions
         @Argument(help: "Only lines that contain this text: an address, a port such as :443, or a device.")
         var matching: String?
-        @Flag(help: "Print JSON.") var json = false
+        @OptionGroup var output: OutputOptions
 
-        func run() async throws {
-            try await node.report(Questions.state, ["matching": matching], json: json) { answers in
+        func perform() async throws {
+            try await node.report(Questions.state, ["matching": matching], output: output) { answers in
                 for (host, answer) in answers {
                     let shown = answer.connections.count
                     print(
-                        "\(host.isEmpty ? "" : "\(host)  ")\(answer.count) connection\(answer.count == 1 ? "" : "s")"
+                        "\(host)  \(answer.count) connection\(answer.count == 1 ? "" : "s")"
                             + (shown == answer.count ? "" : ", \(shown) shown"))
                     if !answer.connections.isEmpty {
-                        LabPrinter.table(
+                        output.table(
                             ["ZONE", "CONNECTION", "STATE", "IDLE", "AGE", "LEFT"],
                             answer.connections.map { one in
                                 [one.zone, one.connection, one.state]
@@ -56,7 +56,7 @@ extension StateCommand.List {
             print("\(count) translated" + (list.count == count ? "" : ", \(list.count) shown"))
         }
         if !list.isEmpty {
-            LabPrinter.table(
+            output.table(
                 ["ROUTER", "CONNECTION", "BECOMES", "STATE", "IDLE", "AGE", "LEFT"],
                 list.map { one in
                     [one.router, one.connection, one.becomes, one.state]
@@ -64,7 +64,7 @@ extension StateCommand.List {
                 })
         }
         if let tenants = answer.tenants, !tenants.isEmpty {
-            LabPrinter.table(
+            output.table(
                 ["TENANT", "CONNECTIONS", "REFUSED", "TRANSLATED", "REFUSED"],
                 tenants.map {
                     [
@@ -74,7 +74,7 @@ extension StateCommand.List {
                 })
         }
         if let leases = answer.leases, !leases.isEmpty {
-            LabPrinter.table(
+            output.table(
                 ["BRIDGE", "ADDRESS", "PORT", "LEFT"],
                 leases.map { lease in
                     [
@@ -84,7 +84,7 @@ extension StateCommand.List {
                 })
         }
         if let groups = answer.groups, !groups.isEmpty {
-            LabPrinter.table(
+            output.table(
                 ["BRIDGE", "GROUP", "FROM", "PORT", "LEFT"],
                 groups.map { one in
                     [
@@ -95,7 +95,7 @@ extension StateCommand.List {
                 })
         }
         if let ports = answer.ports, !ports.isEmpty {
-            LabPrinter.table(
+            output.table(
                 ["ROUTER", "ADDRESS", "USED", "PORTS"],
                 ports.map { [$0.router, $0.address, "\($0.used)", $0.ports.joined(separator: " ")] })
         }
@@ -103,19 +103,19 @@ extension StateCommand.List {
 }
 
 extension StateCommand {
-    struct Peers: AsyncParsableCommand {
+    struct Peers: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "peers", abstract: "Show how flow state is replicated between hosts.",
             discussion: """
-                WAITING counts changes that aren't sent to the peer yet, UNACKED datagrams that it hasn't acknowledged, MISSING
+                WAITING counts changes that aren't sent to the peer yet, UNACKED datagrams that it hasn't acknowledged, MISSING \
                 datagrams from it that haven't arrived. RESENT counts retransmitted datagrams, COMPARED comparisons of both tables.
                 """)
         @OptionGroup var node: NodeOptions
-        @Flag(help: "Print JSON.") var json = false
+        @OptionGroup var output: OutputOptions
 
-        func run() async throws {
-            try await node.report(Questions.replication, json: json) { answers in
-                LabPrinter.table(
+        func perform() async throws {
+            try await node.report(Questions.replication, output: output) { answers in
+                output.table(
                     [
                         "HOST", "PEER", "HEARD", "WAITING", "UNACKED", "MISSING", "SENT", "RECEIVED", "RESENT",
                         "COMPARED",
@@ -128,18 +128,17 @@ extension StateCommand {
                                 "\(peer.received)", "\(peer.resent)", "\(peer.compared)",
                             ]
                         }
-                    })
+                    }, none: "no peers")
                 for (host, answer) in answers { show(host, answer) }
             }
         }
 
         private func show(_ host: String, _ answer: ReplicationAnswer) {
-            print(
-                "\(host.isEmpty ? "" : "\(host)  ")"
-                    + answer.counters.map { "\($0[0]) \($0[1])" }.joined(separator: ", "))
+            print(host)
+            output.counters(answer.counters, prefix: "    ")
             for kind in answer.kinds where !kind.origins.isEmpty {
                 let parts = kind.origins.sorted { $0.key < $1.key }.map { "\($0.value) from \($0.key)" }
-                print("    \(kind.kind)s: \(parts.joined(separator: ", "))")
+                print("    \(kind.kind) rows: \(parts.joined(separator: ", "))")
             }
             for secret in answer.secrets {
                 print(
@@ -150,38 +149,40 @@ extension StateCommand {
         }
     }
 
-    struct Diff: AsyncParsableCommand {
+    struct Diff: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "diff", abstract: "Compare the replicated flow state of two hosts.",
             discussion: """
-                Changes during the comparison show up as differences: run it again. Exit status 1 when the hosts differ. Only the
+                Changes during the comparison show up as differences: run it again. Exit status 1 when the hosts differ. Only the \
                 first thousand connections of each host are compared line by line.
                 """)
         @OptionGroup var node: NodeOptions
+        @OptionGroup var output: OutputOptions
         @Argument(help: "A host.") var one: String
         @Argument(help: "Another one.") var other: String
 
-        func run() async throws {
-            var differs = false
+        func perform() async throws {
+            var (differs, summary) = (false, [String]())
             let (a, b) = (try await ask(Questions.replication, one), try await ask(Questions.replication, other))
             for kind in a.kinds {
                 guard let same = b.kinds.first(where: { $0.kind == kind.kind }) else { continue }
                 let (left, right) = (kind.origins.values.reduce(0, +), same.origins.values.reduce(0, +))
                 let buckets = zip(kind.sums, same.sums).filter { $0 != $1 }.count
                 differs = differs || buckets > 0
-                print(
-                    "\(kind.kind)s: \(left) at \(one), \(right) at \(other)"
+                summary.append(
+                    "\(kind.kind) rows: \(left) at \(one), \(right) at \(other)"
                         + (buckets == 0 ? ", the same" : ", different in \(buckets) of \(kind.sums.count) buckets"))
             }
-            guard differs else { return }
-            let (c, d) = (try await lines(one), try await lines(other))
-            for line in c.subtracting(d).sorted() { print("< \(line)") }
-            for line in d.subtracting(c).sorted() { print("> \(line)") }
-            throw ExitCode(1)
+            let (c, d) = differs ? (try await lines(one), try await lines(other)) : ([], [])
+            let (first, second) = (c.subtracting(d).sorted(), d.subtracting(c).sorted())
+            try output.show(["summary": summary, "onlyFirst": first, "onlySecond": second]) {
+                for line in [summary, first.map { "< " + $0 }, second.map { "> " + $0 }].joined() { print(line) }
+            }
+            if differs { throw ExitCode(1) }
         }
 
         private func ask<Answer>(_ question: NodeQuestion<Answer>, _ host: String) async throws -> Answer {
-            guard let (_, client) = try node.places().first else {
+            guard let (_, client) = try await node.places().first else {
                 throw ValidationError("there is no node to query")
             }
             return try await client.ask(question, host: host)
@@ -203,10 +204,10 @@ extension StateCommand {
             commandName: "rotate",
             abstract: "Replace the secret that encrypts flow state between nodes.",
             discussion: """
-                All nodes get the new secret, then encrypt with it. Two minutes later the old one is deleted. This happens
+                All nodes get the new secret, then encrypt with it. Two minutes later the old one is deleted. This happens \
                 automatically when a node is removed. selvage state peers shows the progress.
                 """)
-        @OptionGroup var client: ClientOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             try await client.call("POST", "/v1/cluster/state-secrets/rotate")

@@ -100,7 +100,9 @@ package struct Lab: Sendable {
         }
         throw LabError(
             text.isEmpty ? "the lab did not start" : text.trimmingCharacters(in: .newlines),
-            "details may be in \(directory.log)")
+            (try? String(contentsOfFile: directory.log, encoding: .utf8)).flatMap {
+                $0.isEmpty ? nil : String($0.suffix(1000))
+            } ?? "nothing was left behind")
     }
 
     /// The reason why the system refused the namespaces, and the command that allows them.
@@ -151,6 +153,12 @@ package struct Lab: Sendable {
         // The manifest may have added hosts.
         if case .apply = request { holdPackets() }
         return response
+    }
+
+    /// Names of the hosts. Reading them from a large manifest would slow down every command.
+    package func hosts() throws -> [String] {
+        try (try? String(contentsOfFile: directory.hostsFile, encoding: .utf8))?.split(separator: "\n").map(String.init)
+            ?? manifest().lab?.hosts ?? []
     }
 
     /// The manifest in force.

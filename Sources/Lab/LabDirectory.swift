@@ -57,6 +57,8 @@ package struct LabDirectory: Sendable {
 
     /// The manifest that is in force.
     package var manifest: String { path + "/manifest.yaml" }
+    /// The hosts of that manifest, one a line.
+    var hostsFile: String { path + "/host-names" }
     package var socket: String { path + "/lab.sock" }
     /// Process id and start time of the supervisor.
     package var processFile: String { path + "/supervisor" }

@@ -158,6 +158,8 @@ extension Supervisor {
 
     /// Applies a manifest to the cluster.
     func putInForce(_ manifest: Manifest) throws {
+        try manifest.lab?.hosts.joined(separator: "\n").write(
+            toFile: directory.hostsFile, atomically: true, encoding: .utf8)
         let text = try String(contentsOfFile: directory.manifest, encoding: .utf8)
         try nodes.apply(text, file: manifest.file, asking: try readyHost())
     }

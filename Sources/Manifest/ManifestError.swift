@@ -3,9 +3,9 @@ import Fields
 import Topology
 
 /// All errors of a manifest.
-package struct ManifestError: Error, Sendable, CustomStringConvertible {
+package struct ManifestError: Error, Encodable, CustomStringConvertible {
     /// One mistake.
-    package struct Item: Error, Equatable {
+    package struct Item: Error, Encodable, Equatable {
         /// Line, from 1; 0 when the mistake has no place.
         package var line: Int
         /// Column, from 1.

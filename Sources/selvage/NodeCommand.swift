@@ -12,7 +12,7 @@ struct NodeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "node", abstract: "Run the node of this host until it is told to stop.",
         discussion: """
-            Run selvage cluster init or selvage cluster join first: they create the node's files. The node starts to forward with
+            Run selvage cluster init or selvage cluster join first: they create the node's files. The node starts to forward with \
             the state that it has stored, and updates it as soon as it reaches the cluster.
             """)
 

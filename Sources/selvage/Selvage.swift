@@ -34,6 +34,9 @@ struct Selvage: AsyncParsableCommand {
             for number in [SIGTERM, SIGINT] { sigaddset(&signals, number) }
             sigprocmask(SIG_BLOCK, &signals, nil)
         }
+        if let message = Commands.misspelling(in: CommandLine.arguments.dropFirst(), of: self) {
+            exit(withError: ValidationError(message))
+        }
         await main(nil)
     }
 }

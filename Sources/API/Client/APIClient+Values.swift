@@ -70,3 +70,18 @@ extension APIClient {
             problems: (wire.problems ?? []).map { Problem($0.object, $0.reason, remedy: $0.remedy) })
     }
 }
+
+extension ChangeAnswer {
+    /// Reads the response to a change of one object. Its header fields have the nodes' progress.
+    package init(_ response: APIClient.Response) throws {
+        self = try JSONDecoder().decode(Self.self, from: Data(response.body))
+        func nodes(_ state: String) -> [String]? {
+            response.headers["selvage-\(state)"]?.split(separator: ",").map(String.init)
+        }
+        guard let applied = nodes("applied") else { return }
+        wait = WaitAnswer(revision: revision)
+        wait?.applied = applied
+        wait?.lagging = nodes("lagging") ?? []
+        wait?.unreachable = nodes("unreachable") ?? []
+    }
+}

@@ -130,3 +130,13 @@ package struct ReplicationCounts: Counts {
         Counter("journal rows dropped", { $0.journal?.dropped }, journalRows("dropped")),
     ]
 }
+
+extension PacketCounts {
+    /// Whether a pair of name and value counts packets or requests that this host couldn't handle.
+    package static func isTrouble(_ row: [String]) -> Bool {
+        row[1] != "0"
+            && ["lost", "overflows", "refus", "full", "limited", "not found", "too many"].contains {
+                row[0].contains($0)
+            }
+    }
+}

@@ -109,6 +109,6 @@ extension Fabric {
     package func tag(of vlan: UInt16, at path: PortPath) -> UInt16? {
         guard let index = port(path)?.value else { return nil }
         let port = ports[Int(index)]
-        return tables.carries(port, vlan) ? (port.vlan == vlan ? 0 : vlan) : nil
+        return carries(port, vlan) ? (port.vlan == vlan ? 0 : vlan) : nil
     }
 }

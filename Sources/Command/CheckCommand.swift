@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Fields
+import Manifest
+
+/// `selvage check`.
+struct CheckCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "check", abstract: "Check manifests without a cluster.",
+        discussion:
+            "Hosts and other tenants' objects are assumed to exist; selvage diff checks these too. Exit status 1 for mistakes."
+    )
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "The manifests; \"-\" is standard input.") var files: [String] = []
+    @Flag(help: "Print a JSON schema of manifests instead, for editors.") var schema = false
+
+    func validate() throws {
+        if files.isEmpty != schema { throw ValidationError("name manifests, or pass --schema") }
+    }
+
+    func perform() async throws {
+        if schema { return print(String(decoding: ManifestSchema.document.json, as: UTF8.self)) }
+        var errors: [ManifestError] = []
+        for file in files {
+            do throws(ManifestError) {
+                _ = try ManifestReader.read(try ManifestFile.text(at: file), file: file, assumesCluster: true)
+                if output.isTable { print("\(file): no mistakes") }
+            } catch { errors.append(error) }
+        }
+        try output.show(errors) { for error in errors { note("\(error)") } }
+        if !errors.isEmpty { throw ExitCode(ExitStatus.failed) }
+    }
+}

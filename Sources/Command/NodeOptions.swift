@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Lab
+
+/// Options that select the nodes of a diagnostic command.
+struct NodeOptions: ParsableArguments {
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @Option(help: "Host of the node to query. Default in a lab: all hosts.")
+    var host: String?
+
+    /// The selected hosts, each with the client to query: all hosts of a lab, or a single node.
+    func places() async throws -> [(host: String, client: APIClient)] {
+        guard let lab = try client.lab() else {
+            let node = try client.clients()[0]
+            if let host { return [(host, node)] }
+            return [(try await node.ask(Questions.status).host, node)]
+        }
+        let hosts = try lab.hosts()
+        if let host {
+            guard hosts.contains(host) else {
+                throw Complaint(
+                    "\(host): no such host; there are \(hosts.joined(separator: ", "))", ExitStatus.notFound)
+            }
+        }
+        return hosts.filter { host == nil || $0 == host }.map {
+            ($0, APIClient(.socket(lab.directory.nodeSocket($0)), timeoutSeconds: client.timeout))
+        }
+    }
+
+    /// Asks the selected nodes, and prints their answers. Of several nodes, unreachable ones are reported, and the command fails after
+    /// it has printed the answers of the others.
+    ///
+    /// - Parameters:
+    ///   - output: selects JSON or YAML by host in place of `show`.
+    ///   - incomplete: exit status if a node was unreachable.
+    func report<Answer>(
+        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], output: OutputOptions? = nil,
+        incomplete: Int32 = ExitStatus.failed, show: ([(host: String, answer: Answer)]) throws -> Void
+    ) async throws {
+        let places = try await places()
+        var answers: [(host: String, answer: Answer)] = []
+        for (host, client) in places {
+            do {
+                let target = places.count == 1 ? host : nil
+                answers.append((host, try await client.ask(question, arguments, host: target)))
+            } catch let error where places.count > 1 && !(error is APIRefusal) {
+                let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
+                note("\(host): \(error)\n    \(remedy)")
+            }
+        }
+        try output?.show(Dictionary(answers.map { ($0.host, $0.answer) }) { a, _ in a }) { try show(answers) }
+            ?? show(answers)
+        if answers.count < places.count { throw ExitCode(incomplete) }
+    }
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Fields
+import Topology
+
+/// Objects as JSON, for printing.
+enum Objects {
+    static func kind(_ word: String) throws -> ObjectKind {
+        if word == "node" || word == "nodes" {
+            throw Complaint("nodes aren't objects of the topology: see selvage cluster --help", ExitStatus.usage)
+        }
+        guard let kind = ObjectKind.all.first(where: { $0.name == word || $0.plural == word }) else {
+            throw Complaint(
+                "\(word): no such kind; there are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and nodes",
+                ExitStatus.usage)
+        }
+        return kind
+    }
+
+    /// Validates a name for a kind of object.
+    static func name(_ text: String, of kind: ObjectKind) throws -> String {
+        if ObjectKey(kind, text) != nil { return text }
+        if let part = text.split(separator: "/").first(where: { !isValidName($0) }) {
+            throw Complaint("\(text): \"\(part)\" isn't a valid name: \(nameRule)", ExitStatus.usage)
+        }
+        let form =
+            switch kind.naming {
+            case .ofTenant: "tenant/\(kind.name)"
+            case .ofDevice: "tenant/device/port"
+            case .plain: "its name alone"
+            }
+        throw Complaint("\(text): not the name of a \(kind.name): write \(form)", ExitStatus.usage)
+    }
+
+    static func one(
+        _ client: ClientOptions, _ kind: ObjectKind, _ name: String, _ query: [(String, String)]
+    ) async throws -> Value {
+        try await client.get("/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query)
+    }
+
+    static func list(
+        _ client: ClientOptions, _ kind: ObjectKind, _ query: [(String, String)]
+    ) async throws -> [Value] {
+        var all: [Value] = []
+        var after: String?
+        repeat {
+            let sent = query + [("limit", "5000")] + (after.map { [("after", $0)] } ?? [])
+            let page = try await client.get("/v1/\(kind.plural)", sent)
+            all += page["items"]?.items ?? []
+            after = page["next"]?.text
+        } while after != nil
+        return all
+    }
+}
+
+extension OutputOptions {
+    /// Prints objects by the columns that their kind declares.
+    func table(_ kind: ObjectKind, _ objects: [Value]) {
+        let details =
+            objects.count == 1 ? kind.type.details(of: objects[0]).flatMap { $0.rows.isEmpty ? nil : $0 } : nil
+        let (columns, rows) = details ?? ([Column("name")] + kind.type.columns + [Column("revision")], objects)
+        table(columns.map(\.title), rows.map { row in columns.map { $0.cell(row) } }, none: "no \(kind.plural)")
+    }
+}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+
+/// `selvage status`.
+struct StatusCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "status", abstract: "Show the problems of all hosts, then their datapaths and bindings.")
+
+    @OptionGroup var node: NodeOptions
+    @OptionGroup var output: OutputOptions
+    @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
+
+    func perform() async throws {
+        guard node.host == nil, all || output.isTable, try node.client.lab() == nil else {
+            return try await node.report(Questions.status, incomplete: ExitStatus.unavailable) {
+                try show($0.map(\.answer))
+            }
+        }
+        let client = try node.client.clients()[0]
+        var (answers, silent) = ([try await client.ask(Questions.status)], [String]())
+        let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+        let others = cluster.nodes.filter { $0.name != cluster.node }.map { other in
+            // A question to a node that is known to be down would only wait for its timeout.
+            let isDown = other.status == "down" || other.status != "up" && other.problem != nil
+            return (other.name, Task { isDown ? nil : try? await client.ask(Questions.status, host: other.name) })
+        }
+        for (name, question) in others {
+            if let answer = await question.value { answers.append(answer) } else { silent.append(name) }
+        }
+        try show(answers, silent: silent)
+    }
+
+    private func show(_ answers: [StatusAnswer], silent: [String] = []) throws {
+        for host in silent {
+            let line = "problem: \(host): its node doesn't answer"
+            if output.isTable { print(line) } else { note(line) }
+        }
+        try output.show(answers) {
+            for status in answers {
+                let stale = status.staleSeconds.map { ["STALE: no leader for \(Int($0)) s"] } ?? []
+                let unbound = status.ports.filter { !$0.isBound }.map {
+                    "\($0.port) is not bound: \($0.problem ?? "?")"
+                }
+                for problem in stale + status.problems + unbound { print("problem: \(status.host): \(problem)") }
+            }
+            for status in answers {
+                print(
+                    "\(status.host)  \(status.datapath) datapath, revision \(status.revision), up \(Int(status.uptimeSeconds)) s"
+                )
+                for line in Columns.lines(status.ports.map { [$0.port, $0.interface, $0.isBound ? "" : "not bound"] }) {
+                    print("  " + line)
+                }
+            }
+        }
+    }
+}

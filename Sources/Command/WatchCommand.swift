@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Fields
+import Foundation
+import Topology
+
+/// `selvage watch`.
+struct WatchCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "watch", abstract: "Print changes as they happen; as JSON, one a line.",
+        discussion:
+            "Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there."
+    )
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @Option(help: "Start after this revision. Default: the current one.") var revision: UInt64?
+    @Option(help: "Only objects of this kind.") var kind: String?
+    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @OptionGroup var output: OutputOptions
+
+    func perform() async throws {
+        var query: [(String, String)] = []
+        if let revision { query.append(("revision", "\(revision)")) }
+        if let kind { query.append(("kind", try Objects.kind(kind).name)) }
+        if let tenant { query.append(("tenant", tenant)) }
+        var response = APIClient.Response(status: 0, headers: [:], body: [])
+        for try await part in try client.clients()[0].stream("GET", "/v1/watch", query: query) {
+            switch part {
+            case .head(let status, _): response.status = status
+            case .body(let bytes):
+                response.body += bytes
+                guard response.status == 200, bytes.contains(10) else { continue }
+                // A part may end inside an event, even inside a character.
+                let events = response.body.split(separator: [10, 10], omittingEmptySubsequences: false)
+                for event in events.dropLast() { try show(String(decoding: event, as: UTF8.self)) }
+                response.body = Array(events.last ?? [])
+            }
+        }
+        if response.status != 200 { throw APIClient.refusal(response) }
+    }
+
+    private func show(_ event: String) throws {
+        var fields: [String: String] = [:]
+        for line in event.split(separator: "\n") {
+            let parts = line.split(separator: ":", maxSplits: 1)
+            if parts.count == 2 { fields[String(parts[0])] = parts[1].trimmingCharacters(in: .whitespaces) }
+        }
+        let data = fields["data"] ?? "{}"
+        switch fields["event"] {
+        case "compacted":
+            FileHandle.standardError.write(
+                Data("changes after revision \(revision ?? 0) are not known any more: read everything again\n".utf8))
+            throw ExitCode(ExitStatus.conflict)
+        case "put", "delete":
+            if output.format == .json { return say(data) }
+            let object = try Value(json: Array(data.utf8))
+            if output.format == .yaml { return say((["---"] + object.yamlLines).joined(separator: "\n")) }
+            let sign = fields["event"] == "put" ? "~" : "-"
+            // Nodes of version 0.2 send the revision only as the event's id.
+            let revision = object["revision"]?.text ?? fields["id"] ?? "?"
+            say("\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")")
+        default: break
+        }
+    }
+
+    /// Writes a line unbuffered, even to a pipe or file.
+    private func say(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+}
