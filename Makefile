@@ -20,7 +20,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade examples kernel guests bench fuzz install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade operation examples kernel guests bench fuzz install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -36,7 +36,7 @@ test: setup-test     ## everything that CI runs: lint, unit, sim, floors, cluste
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and an upgrade from the last release: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples floors unit kernel guests upgrade
+	$(MAKE) DEPTH=full lint build sim cluster examples floors unit kernel guests upgrade operation
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -75,12 +75,21 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Cluster/clients.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
 
 upgrade: build setup-test    ## hosts of the last release, built from history, that are upgraded under load
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
+
+operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard; the API under big changes. Needs root
+	@.ci/setup operation
+	/usr/bin/python3 Tests/Cluster/monitoring.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/wireguard.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/busy.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/year.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
 
 kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode Linux
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }

@@ -341,8 +341,7 @@ def agreement(options, work):
             CLEANUP.append(nodes.stop)
             nodes.grow()
             for clients in (1, 16, 64):
-                rate = asyncio.run(clusters.load(nodes.socket(nodes.leader()), clients, options.seconds))[0]
-                api.setdefault(clients, []).append(rate)
+                api.setdefault(clients, []).append(clusters.load(nodes, clients, options.seconds))
             failovers += [asyncio.run(clusters.failover(nodes)) * 1000 for _ in range(2)]
 
     def figures(taken, clients, name):
@@ -354,7 +353,8 @@ def agreement(options, work):
                note="our clients are tasks beside the leader, etcd's use gRPC")
     result("raft.p99.16", figures(ours, 16, "p99_ms"), "ms", "etcd-3", figures(theirs, 16, "p99_ms"), reach="<= 1 x")
     for clients in (1, 16, 64):
-        result(f"api.writes.{clients}", middle(api.get(clients, ())), "1/s", "etcd-3", figures(theirs, clients, "writes_per_s"))
+        result(f"api.writes.{clients}", middle(api.get(clients, ())), "1/s", "etcd-3", figures(theirs, clients, "writes_per_s"),
+               reach=">= 1 x", note="ours by TLS with a key, etcd's by plain gRPC")
     result("raft.failover", middle(failovers), "ms", "etcd-3", middle(their_failovers), reach="<= 1 x")
 
 

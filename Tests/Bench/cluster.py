@@ -146,38 +146,18 @@ class Cluster:
             process.wait()
 
 
-async def load(path, clients, seconds):
-    loop = asyncio.get_running_loop()
-    times, failures, number, end = [], [0], [0], clock() + seconds
-    done = loop.create_future()
-    running = [clients]
-
-    def answered(client, began, status):
-        now = clock()
-        if status in (200, 201):
-            times.append(now - began)
-        else:
-            failures[0] += 1
-        if now < end:
-            number[0] += 1
-            if client.send(put(number[0])):
-                return
-        running[0] -= 1
-        if running[0] == 0 and not done.done():
-            done.set_result(None)
-
-    connections = [(await loop.create_unix_connection(lambda: Client(answered), path))[1] for _ in range(clients)]
-    began = clock()
-    for client in connections:
-        number[0] += 1
-        client.send(put(number[0]))
-    await done
-    took = clock() - began
-    for client in connections:
-        if client.transport:
-            client.transport.close()
-    times.sort()
-    return len(times) / took, times[len(times) // 2] * 1000, times[(len(times) - 1) * 99 // 100] * 1000, failures[0]
+def load(cluster, clients, seconds):
+    """Acknowledged writes a second at the leader, over TLS. wrk takes as little of the shared processors as etcd's client."""
+    key, script = cluster.cli("cluster", "keys", "create", "bench", "--role", "operator"), f"{cluster.directory}/puts.lua"
+    requests = (put(number).decode().replace("Host: n", f"Host: n\r\nAuthorization: Bearer {key}") for number in range(4096))
+    with open(script, "w") as file:
+        file.write("all = {%s}\nat = 0\nfunction request() at = at %% #all + 1 return all[at] end" % ",".join(map(json.dumps, requests)))
+    address = next(node["apiAddress"] for node in cluster.nodes() if node["isLeader"])
+    report = subprocess.run(["wrk", "-t1", f"-c{clients}", f"-d{max(1, round(seconds))}", "-s", script, f"https://{address}"],
+                            capture_output=True, text=True, check=True).stdout
+    if "Non-2xx" in report:
+        raise RuntimeError(f"writes were refused: {report}")
+    return float(report.split("Requests/sec:")[1].split()[0])
 
 
 async def failover(cluster):

@@ -13,25 +13,8 @@ import time
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from checks import check, finish, refused
 from cluster import Cluster, Refused, wait_for
-
-passed = 0
-
-
-def check(what, condition=True):
-    global passed
-    assert condition, what
-    passed += 1
-    print(f"ok      {what}", flush=True)
-
-
-def refused(what, text, code, body):
-    try:
-        body()
-    except Refused as error:
-        assert text in error.text and error.code == code, f"{what}: {error}"
-        return check(what)
-    raise AssertionError(f"{what}: it was done")
 
 
 def put(c, node, name, timeout=15):
@@ -163,6 +146,7 @@ def strangers(c):
     check(f"its memory is bounded: {rss} MB", rss < 300)
     for s in held:
         s.close()
+    wait_for(lambda: curl(c, "/healthz") == "200", 20, "room for this address")
     context = ssl.create_default_context(cafile=f"{c.data('n1')}/authorities.pem")
     with socket.create_connection(("127.0.0.1", api), 10) as raw, context.wrap_socket(raw, server_hostname="127.0.0.1") as tls:
         tls.sendall(b"GET /v1/bridges HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -344,16 +328,27 @@ def strange_certificates(c):
 
 def rotating(c):
     before = c.get("n1", "/v1/cluster/authorities")[1]["authorities"][0]["fingerprint"]
+    old = shutil.copy(f"{c.data('n1')}/authorities.pem", f"{c.directory}/old.pem")
+    client = lambda ca: c.run("get", "bridges", "--server", f"127.0.0.1:{c.ports['n1'][1]}", "--ca", ca,
+                              "--cert", f"{c.directory}/ops.crt", "--key", f"{c.directory}/ops.key")
+    check("a rotation names the keys whose clients need the new authority", "keys acme" in c.ask("n1", "cluster", "certs", "--rotate"))
+    client(old)
+    wait_for(lambda: any("ops" in alarm for alarm in c.status("n1")["alarms"]), 20, "an alarm about ops")
+    # Three rounds of housekeeping, in which the new authority must not take over.
+    time.sleep(6)
+    check("clients of the old authority go on, and are named", client(old))
+    c.ask("n1", "cluster", "certs", "--issue", "ops", "--out", c.directory)
     c.kill("n4")
-    c.ask("n1", "cluster", "certs", "--rotate")
+    c.ask("n1", "cluster", "certs", "--rotate", "--grace-days", "0")
     states = lambda: sorted(a["state"] for a in c.get("n2", "/v1/cluster/authorities")[1]["authorities"])
     wait_for(lambda: states() == ["active", "trusted"], 20, "the new authority is known")
     time.sleep(5)
-    check("another authority does not sign while a node does not know it", states() == ["active", "trusted"])
+    check("another authority does not sign while a node is down", states() == ["active", "trusted"])
     c.start("n4")
     wait_for(lambda: [a["state"] for a in c.get("n2", "/v1/cluster/authorities")[1]["authorities"]] == ["active"]
              and c.get("n2", "/v1/cluster/authorities")[1]["authorities"][0]["fingerprint"] != before, 60, "another authority")
     check("another authority signs, and the old one is trusted no more")
+    check("a client that was renewed in time goes on", client(f"{c.directory}/authorities.pem"))
     check("and the cluster went on", put(c, "n3", "rotated") in (200, 201))
     for name in list(c.processes):
         c.kill(name)
@@ -405,7 +400,7 @@ def main(binary):
             raise
         finally:
             c.stop()
-    print(f"{passed} passed, 0 failed")
+    finish()
 
 
 main(os.path.abspath(sys.argv[1]))

@@ -47,7 +47,7 @@ finish() { echo "$passed passed, $failed failed"; [ $failed = 0 ]; }
 
 # ready HOST: its node answers, has a leader, all ports are bound and there are no problems.
 ready() {
-    at "$1" selvage status >"$work/status" 2>&1 || { cat "$work/status"; return 1; }
+    at "$1" selvage status --host "$1" >"$work/status" 2>&1 || { cat "$work/status"; return 1; }
     ! grep -E 'STALE|not bound|problem' "$work/status"
 }
 both_ready() { ready h1 && ready h2; }
@@ -58,12 +58,8 @@ reaches() { at "$1" ping -c 1 -W 1 "$2"; }
 engine() {
     runs "$@" || { at "$1" sh -c "echo 'OPTIONS=--datapath $2' >/etc/selvage/node.env" && call "$1" restart && soon runs "$@"; }
 }
-# Waits for the socket rather than for an answer: each query would take the host's only processor for a second.
-restart() {
-    systemctl restart selvage
-    until [ -S /run/selvage.sock ]; do sleep 0.5; done
-}
-runs() { at "$1" selvage status | grep " $2 datapath"; }
+restart() { systemctl restart selvage; }
+runs() { at "$1" selvage status --host "$1" | grep " $2 datapath"; }
 
 # tunnel gre|vxlan: changes the tunnels between hosts; returns when machines reach each other by them.
 tunnel() {

@@ -13,7 +13,7 @@ happens() { check "$engine: $1" cuts at h1 "${@:2}"; mended; }
 kept_away() { at vm1 ping -c 5 -i 0.2 -W 2 fe80::1%eth0 | tee /dev/stderr | grep ' 0 received'; }
 
 # says PATTERN: a line of the node's problems has it.
-says() { at h1 selvage status | sed 1d | tee /dev/stderr | grep -qiE -- "$1"; }
+says() { at h1 selvage status --host h1 | grep ^problem | tee /dev/stderr | grep -qiE -- "$1"; }
 
 # The userspace engine stops with its node. A restart takes 0.3 s on a real processor, and 25 times as long on an emulated one.
 # So this bound only shows that machines come back by themselves; Tests/Lab/restarts.sh holds the second.

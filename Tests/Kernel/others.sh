@@ -13,7 +13,7 @@ cluster two-hosts.yaml --datapath kernel
 at() { ip netns exec "$@"; }
 reached() { at a ping -c 1 -W 1 10.0.2.21; }
 datapaths() { at h1 ovs-dpctl dump-dps | sort | xargs; }
-told() { "$SELVAGE" status --socket "$WORK/h1.sock" | grep "$1"; }
+told() { "$SELVAGE" status --host h1 --socket "$WORK/h1.sock" | grep "$1"; }
 check "ping before" eventually 5 reached
 
 # One ping all the way through shows for how long machines are cut off.

@@ -1,0 +1,51 @@
+# Alert rules for Prometheus: name this file under rule_files. The scrape job must be called selvage.
+groups:
+  - name: selvage
+    rules:
+      - alert: SelvageNodeDown
+        expr: up{job="selvage"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "The node doesn't answer: systemctl status selvage" }
+      - alert: SelvageNoLeader
+        expr: selvage_raft_leaderless_seconds > 10
+        labels: { severity: critical }
+        annotations: { summary: "The node has no leader: selvage cluster status" }
+      - alert: SelvageAlarm
+        expr: selvage_alarms > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "The node has an alarm: selvage status" }
+      - alert: SelvageTunnelDown
+        expr: selvage_tunnel_up == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "A tunnel to another host is down: selvage tunnels" }
+      - alert: SelvageBGPSessionDown
+        expr: selvage_bgp_session_up == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "A BGP session is down: selvage bgp status" }
+      - alert: SelvagePoolMemberDown
+        expr: min without (instance) (selvage_pool_member_up) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "A member fails its checks: selvage member POOL" }
+      - alert: SelvageStateTableFull
+        expr: increase(selvage_state_refused_total[5m]) > 0
+        labels: { severity: critical }
+        annotations: { summary: "A table of connections is full: selvage state" }
+      - alert: SelvageTenantLimitReached
+        expr: increase(selvage_tenant_refused_total[5m]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "A tenant has used its share of connections: selvage state" }
+      - alert: SelvageTranslationPortsShort
+        expr: rate(selvage_translation_ports_missed_total[5m]) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "Translated sources lack ports: add addresses to the NAT rule" }
+      - alert: SelvagePortLosesPackets
+        expr: rate(selvage_port_lost_packets_total[5m]) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "A port loses packets: selvage datapath" }
