@@ -3,11 +3,13 @@
 #include "CLinux.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/nsfs.h>
 #include <malloc.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -29,7 +31,7 @@ static void become(const struct cl_spawn *spawn, int report)
         if (number != SIGKILL && number != SIGSTOP) signal(number, SIG_DFL);
     sigprocmask(SIG_SETMASK, &none, NULL);
     for (size_t i = 0; i < spawn->namespace_count; i++)
-        if (setns(spawn->namespaces[i], 0) < 0) goto failed;
+        if (cl_enter(spawn->namespaces[i]) < 0) goto failed;
     if (spawn->enters_process_namespace) {
         pid_t pid = fork();
         if (pid < 0) goto failed;
@@ -240,7 +242,12 @@ int cl_process(int pid)
     return fd < 0 ? -errno : (int)fd;
 }
 
-int cl_enter(int namespace_fd) { return setns(namespace_fd, 0) < 0 ? -errno : 0; }
+int cl_enter(int namespace_fd)
+{
+    // systemd's RestrictNamespaces forbids calls that don't name the type.
+    int type = ioctl(namespace_fd, NS_GET_NSTYPE);
+    return setns(namespace_fd, type < 0 ? 0 : type) < 0 ? -errno : 0;
+}
 int cl_unshare_network(void) { return unshare(CLONE_NEWNET) < 0 ? -errno : 0; }
 int cl_mount_private(void) { return mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ? -errno : 0; }
 int cl_pipe(int ends[2])

@@ -47,7 +47,7 @@ class Server:
                        f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/cluster-examples clone", shell=True, check=True)
         self.process = subprocess.Popen(
             ["systemd-nspawn", "--quiet", f"--directory={work}/root", f"--machine={self.name}", "--volatile=overlay", "--boot",
-             "--register=no", "--keep-unit", "--capability=all", f"--network-namespace-path=/proc/{self.network.process.pid}/ns/net",
+             "--register=no", "--link-journal=no", "--keep-unit", "--capability=all", f"--network-namespace-path=/proc/{self.network.process.pid}/ns/net",
              f"--bind={work}/clone:/opt/clone", f"--bind-ro={binary}:/opt/clone/.build/release/selvage", "--", "--unit=basic.target"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_NSPAWN_LOCK": "0"})
         wait_for(lambda: self.init and self.run("systemctl is-active basic.target"), 60, "the boot")
