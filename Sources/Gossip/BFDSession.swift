@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Timing of a ``BFDSession``, in nanoseconds. With the defaults a dead path is detected within 240 ms.
 package struct BFDOptions: Sendable, Equatable {
@@ -26,12 +27,14 @@ package struct BFDSession: Sendable {
     private var remoteDiscriminator: UInt32 = 0
     /// Time of the next regular packet.
     private var sendAt: UInt64
+    /// Earliest time for that packet: three quarters of the interval.
+    private var sendFrom = UInt64.max
     private var isSendingNow = true
     /// End of the detection time. It is `.max` after it has expired, and while the other end holds the session down.
     private var expiresAt = UInt64.max
     private var isPolling = false
     private var owesFinal = false
-    private var random: UInt64
+    private let seed: UInt64
     /// Accepted packets.
     package private(set) var received: UInt64 = 0
     package private(set) var sent: UInt64 = 0
@@ -40,12 +43,12 @@ package struct BFDSession: Sendable {
     ///
     /// - Parameters:
     ///   - discriminator: random, not 0, and unique on this host.
-    ///   - seed: seed of the jitter.
+    ///   - seed: seed of the jitter. Sessions with one seed that send together stay together.
     package init(discriminator: UInt32, options: BFDOptions, seed: UInt64, now: UInt64) {
         precondition(discriminator != 0, "0 names no session")
         self.discriminator = discriminator
         self.options = options
-        random = seed
+        self.seed = seed
         sendAt = now
     }
 
@@ -121,7 +124,10 @@ package struct BFDSession: Sendable {
     }
 
     /// Checks the detection time, and returns a packet if one is due.
-    package mutating func tick(now: UInt64) -> BFDPacket? {
+    ///
+    /// - Parameter joins: whether other sessions send now. Then a packet that is almost due goes too, which saves a wake-up.
+    package mutating func tick(now: UInt64, joins: Bool = false) -> BFDPacket? {
+        if joins, now >= sendFrom { sendAt = now }
         if now >= expiresAt {
             expiresAt = .max
             // The other end may have restarted with another discriminator (RFC 5880 section 6.8.1, bfd.RemoteDiscr).
@@ -135,7 +141,9 @@ package struct BFDSession: Sendable {
             sendAt = now &+ options.slowInterval
             return nil
         }
-        if isSendingNow || now >= sendAt { sendAt = now &+ jittered(interval) }
+        if isSendingNow || now >= sendAt {
+            (sendAt, sendFrom) = (now &+ jittered(interval, now), now &+ interval / 4 * 3)
+        }
         var packet = BFDPacket()
         packet.diagnostic = diagnostic
         packet.state = state
@@ -155,9 +163,9 @@ package struct BFDSession: Sendable {
 
     /// Shortens an interval by up to 25 %, so that the two ends don't send in step. With a multiplier of 1, shortens it by at
     /// least 10 % (RFC 5880 section 6.8.7).
-    private mutating func jittered(_ interval: UInt64) -> UInt64 {
-        random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
+    private func jittered(_ interval: UInt64, _ now: UInt64) -> UInt64 {
+        var random = SplitMix64(seed: seed ^ now)
         let least: UInt64 = options.multiplier == 1 ? 10 : 0
-        return interval - interval * (least + (random >> 33) % (26 - least)) / 100
+        return interval - interval * (least + random.next() % (26 - least)) / 100
     }
 }

@@ -56,24 +56,30 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
 
     private let options: BFDOptions
     private var watched: [Path: Watched] = [:]
+    private var sortedPaths: [Path] = []
     private var random: SplitMix64
+    private let jitterSeed: UInt64
+    /// Time of the next call to ``tick(now:)``. It may be early.
+    package private(set) var nextDue = UInt64.max
     private var hasStopped = false
 
     /// - Parameter seed: unpredictable seed of the sessions' discriminators and jitter.
     package init(options: BFDOptions = BFDOptions(), seed: UInt64) {
         self.options = options
         random = SplitMix64(seed: seed)
+        jitterSeed = random.next()
     }
 
     /// Sets the paths to monitor. Those that remain keep their state.
     package mutating func setPaths(_ paths: Set<Path>, now: UInt64) {
         for path in watched.keys where !paths.contains(path) { watched[path] = nil }
-        for path in paths.sorted() where watched[path] == nil {
+        (sortedPaths, nextDue) = (paths.sorted(), 0)
+        for path in sortedPaths where watched[path] == nil {
             var discriminator = UInt32(truncatingIfNeeded: random.next())
             while discriminator == 0 || watched.values.contains(where: { $0.session.discriminator == discriminator }) {
                 discriminator = UInt32(truncatingIfNeeded: random.next())
             }
-            let session = BFDSession(discriminator: discriminator, options: options, seed: random.next(), now: now)
+            let session = BFDSession(discriminator: discriminator, options: options, seed: jitterSeed, now: now)
             watched[path] = Watched(session: session, since: now, unknownUntil: now &+ PathMonitor.patience)
         }
     }
@@ -88,16 +94,23 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
     /// Does the work that is due.
     package mutating func tick(now: UInt64) -> [Effect] {
         var effects: [Effect] = []
-        for path in watched.keys.sorted() {
-            if let packet = watched[path]?.session.tick(now: now) { effects.append(.send(path, packet)) }
+        let isDue = now >= nextDue
+        nextDue = .max
+        for path in sortedPaths {
+            if let packet = watched[path]?.session.tick(now: now, joins: isDue) { effects.append(.send(path, packet)) }
             effects += settle(path, now)
         }
         return effects
     }
 
     private mutating func settle(_ path: Path, _ now: UInt64, isStopping: Bool = false) -> [Effect] {
+        guard var entry = watched[path] else { return [] }
+        defer {
+            nextDue = min(
+                nextDue, entry.session.nextDue, entry.state == .unknown && !hasStopped ? entry.unknownUntil : .max)
+        }
         // Once this host stops, its sessions say nothing about the paths.
-        guard !hasStopped, var entry = watched[path] else { return [] }
+        if hasStopped { return [] }
         let state: PathState
         switch (entry.session.state, entry.state) {
         case (.up, _): state = .up
@@ -112,13 +125,6 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
         return [.changed(path, state)]
     }
 
-    /// Time of the next call to ``tick(now:)``.
-    package var nextDue: UInt64 {
-        watched.values.reduce(.max) { due, entry in
-            min(due, entry.session.nextDue, entry.state == .unknown && !hasStopped ? entry.unknownUntil : .max)
-        }
-    }
-
     /// Announces that this host stops, so that the others don't take the paths for dead. ``tick(now:)`` sends the
     /// announcements, several on each path because packets may be lost.
     ///
@@ -126,7 +132,7 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
     ///   6.8.16).
     package mutating func stop(now: UInt64) -> UInt64 {
         let times = watched.values.compactMap(\.session.remoteDetectionTime)
-        hasStopped = true
+        (hasStopped, nextDue) = (true, 0)
         for path in watched.keys { watched[path]?.session.holdDown() }
         return now &+ min(times.max() ?? 0, Self.longestFarewell)
     }
