@@ -2,7 +2,8 @@
 
 /// Whether a text can name a tenant, device, port or host: 1 to 63 letters, digits, `-`, `_` or `.`, beginning with a
 /// letter or digit. Such names pass through paths, labels and file names without quoting.
-package func isValidName(_ text: some StringProtocol) -> Bool {
+@_specialize(where Text == String) @_specialize(where Text == Substring)
+package func isValidName<Text: StringProtocol>(_ text: Text) -> Bool {
     let bytes = text.utf8
     guard (1...63).contains(bytes.count), let first = bytes.first, isAlphanumeric(first) else { return false }
     return bytes.allSatisfy {

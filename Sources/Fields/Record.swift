@@ -86,8 +86,12 @@ extension Record {
 
     /// The settings of a new record, in words.
     package var summary: [String] {
-        Self.fields.filter { $0.isSummarized && $0.key.dialects.contains(.manifest) && $0.isSetOrWritten(self) }
-            .flatMap { $0.lines(self) }.filter { !$0.text.isEmpty }.map { "\($0.label) \($0.text)" }
+        var words: [String] = []
+        for field in Self.fields
+        where field.isSummarized && field.key.dialects.contains(.manifest) && field.isSetOrWritten(self) {
+            for line in field.lines(self) where !line.text.isEmpty { words.append(line.label + " " + line.text) }
+        }
+        return words
     }
 
     /// The differences from an older record in words, as in `mtu: 1500 -> 9000`.

@@ -11,7 +11,7 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
 
     package private(set) var key: Key
     /// Whether the value differs from the default.
-    package let isSet: (Root) -> Bool
+    package private(set) var isSet: (Root) -> Bool
     package private(set) var write: (Root, Style) -> Value
     /// The field in plans: `diff` shows the lines that differ.
     package private(set) var lines: (Root) -> [Line]
@@ -26,6 +26,20 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     private var label: String?
     private var needed: String?
     private var excluded: [String] = []
+
+    package convenience init<T: Equatable>(
+        _ name: String, _ path: WritableKeyPath<Root, T>, _ form: Form<T>, _ help: String
+    ) {
+        // Reading by a key path copies the whole record.
+        let offset = MemoryLayout<Root>.offset(of: path)
+        func get(_ root: Root) -> T {
+            guard let offset else { return root[keyPath: path] }
+            return withUnsafePointer(to: root) {
+                (UnsafeRawPointer($0) + offset).assumingMemoryBound(to: T.self).pointee
+            }
+        }
+        self.init(name, form, help, get: get, set: { $0[keyPath: path] = $1 })
+    }
 
     /// A field without a property of its own. Without `set`, reading only checks the value: ``Record/finish(_:_:)`` may use it.
     package init<T: Equatable>(
@@ -108,6 +122,10 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func excludes(_ others: String...) -> Self { with { $0.excluded = others } }
     /// Manifests have the key only in some records.
     package func only(if applies: @escaping (Root) -> Bool) -> Self { with { $0.applies = applies } }
+    /// A quick test for records in which the field has its default. It only saves time.
+    package func unset(if isUnset: @escaping (Root) -> Bool) -> Self {
+        with { $0.isSet = { [isSet] in isUnset($0) ? false : isSet($0) } }
+    }
     /// See ``Key/keepsItems``.
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.

@@ -23,14 +23,18 @@ extension Port: ObjectType {
         Field("address", \.addresses, .list(.interfaceAddress), "Of the machine or the router's port; 64 at most")
             .inAPI("addresses").always(in: .api),
         Field("vlan", \.vlan.accessVLAN, .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network")
+            .tagging
             .only(if: \.isOfBridge).planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
         Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridges: VLANs of tagged frames")
+            .tagging
             .only(in: .manifest).only(if: \.isOfBridge).excludes("vlan").planned {
                 $0.vlan.asTrunk == nil ? [] : [("vlan", "\($0.vlan)")]
             },
         Field("native", \.vlan.nativeVLAN, VLANMode.Trunk.untagged.or("none", nil), "Trunks: VLAN of untagged frames")
+            .tagging
             .only(in: .manifest).only(if: \.isOfBridge).needs("trunk").unplanned(),
-        Field("trunk", \.vlan.asTrunk, .optional(.record()), "VLANs of tagged frames").only(in: .api).excludes("vlan"),
+        Field("trunk", \.vlan.asTrunk, .optional(.record()), "VLANs of tagged frames").tagging.only(in: .api).excludes(
+            "vlan"),
         Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host).changed(
             by: .operatorsSet),
         Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
@@ -38,8 +42,9 @@ extension Port: ObjectType {
                 port.interface != nil && port.interface != port.impliedInterface
             },
         Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer),
-        Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets into the device").naming("chain"),
-        Field("outbound", \.filters.outbound, .optional(.name), "Chain for packets out of the device").naming("chain"),
+        Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets into the device").rare.naming("chain"),
+        Field("outbound", \.filters.outbound, .optional(.name), "Chain for packets out of the device").rare.naming(
+            "chain"),
         Field("groups", \.groups, .set(.name), "Port groups").naming("port-group"),
         Field(
             "security", \.security, .set(.name).protecting(unless: "security: []"),
@@ -50,30 +55,34 @@ extension Port: ObjectType {
             .only(if: \.isOfBridge).planned {
                 [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))]
             },
-        Field("qos", \.quality, .record(), "Bridges: rates and marks").only(if: \.isOfBridge).changed(by: .operators),
-        Field("segment", \.segmentName, .optional(.name), "Bridges: network outside that several ports lead to")
+        Field("qos", \.quality, .record(), "Bridges: rates and marks").rare.only(if: \.isOfBridge).changed(
+            by: .operators),
+        Field("segment", \.segmentName, .optional(.name), "Bridges: network outside that several ports lead to").rare
             .only(if: \.isOfBridge).changed(by: .operators)
             .planned { [("segment", $0.segment.map { "\($0.name), preference \($0.preference)" } ?? "")] },
         Field("preference", \.preference, .number(0...65_535), "Segments: the working port with the highest carries")
+            .rare
             .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
-        Field("vxlan", \.vxlan, .optional(.record()), "VXLAN end points outside").changed(by: .operators),
-        Field("services", \.services, .records(), "Bridges: services that the machine's traffic passes; 4 at most")
+        Field("vxlan", \.vxlan, .optional(.record()), "VXLAN end points outside").rare.changed(by: .operators),
+        Field("services", \.services, .records(), "Bridges: services that the machine's traffic passes; 4 at most").rare
             .only(if: \.isOfBridge).planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
-        Field("peers", \.bgp.peers, .records(), "Routers: BGP peers of an uplink; 64 at most").labeled("peer")
+        Field("peers", \.bgp.peers, .records(), "Routers: BGP peers of an uplink; 64 at most").rare.labeled("peer")
             .only(if: \.isOfRouter).changed(by: .operators).written {
                 $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty
             }
             .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
         Field("snippet", \.bgp.snippet, .optional(.string), "Routers: more configuration for the daemon, up to 64 KB")
+            .rare
             .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
             .planned {
                 $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? []
             },
-        Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").only(if: \.isOfRouter).changed(
-            by: .operators),
-        Field("dhcpRelay", \.dhcpRelay, .list(.address), "Routers: DHCP servers that requests are relayed to")
+        Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").rare.only(if: \.isOfRouter)
+            .changed(
+                by: .operators),
+        Field("dhcpRelay", \.dhcpRelay, .list(.address), "Routers: DHCP servers that requests are relayed to").rare
             .only(if: \.isOfRouter).since(4),
-        Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`")
+        Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`").rare
             .changed(by: .operators).only(in: .api).since(
                 4),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
@@ -153,4 +162,10 @@ extension Form<PortPath> {
     static let port = scalar(
         "device/port, or tenant/device/port", parse: { PortPath($0) ?? PortPath("\($1.tenant)/\($0)") },
         write: { path, _ in .string("\(path)") })
+}
+
+/// There may be 100,000 ports, and most have none of these fields.
+extension RecordField<Port> {
+    fileprivate var rare: RecordField { unset { $0.rare == nil } }
+    fileprivate var tagging: RecordField { unset { $0.vlan == .access(0) } }
 }
