@@ -24,7 +24,10 @@ package func suggestion(_ name: String, _ known: [String]) -> String {
     func score(_ candidate: String) -> Int {
         min(distance(name, candidate), distance(name, candidate.split(separator: "/").last.map(String.init) ?? ""))
     }
-    if let near = known.min(by: { score($0) < score($1) }), score(near) <= 2 { return "did you mean \(near)?" }
+    // Swapped letters are the likeliest slip.
+    let letters = name.utf8.prefix(64).sorted()
+    let scores = known.map { (name: $0, score: 2 * score($0) - ($0.utf8.sorted() == letters ? 1 : 0)) }
+    if let (near, least) = scores.min(by: { $0.score < $1.score }), least <= 4 { return "did you mean \(near)?" }
     return "known here: " + known.joined(separator: ", ")
 }
 

@@ -40,7 +40,9 @@ package final class Reading {
         guard let known else { return value.members }
         return value.members.filter { member in
             if known.contains(member.key) { return true }
-            mistake(member.name, object, "\"\(member.key)\" is not known here", suggestion(member.key, known))
+            mistake(
+                member.name, object, "\"\(member.key)\" is not known here",
+                mistakes.count < 1000 ? suggestion(member.key, known) : "remove it")
             return false
         }
     }

@@ -12,6 +12,7 @@ package protocol Record: Sendable, Equatable {
     /// Words that tell the record from others of its list in messages, if it has no `id`.
     var caption: String? { get }
     /// Combines fields that depend on each other, after all were read from `given` without a mistake.
+    /// Read values of `given` by their forms: the text may have another spelling.
     mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake)
 }
 

@@ -73,16 +73,21 @@ extension ManifestError {
         let lines = text.split(omittingEmptySubsequences: false) { $0.isNewline }
         var error = self
         for (index, item) in items.enumerated() where lines.indices.contains(item.line - 1) {
-            let line = lines[item.line - 1].prefix(1000).prefix { $0 != "#" }
             let isSyntax = item.reason.hasPrefix("not YAML")
+            func code(_ number: Int) -> Substring { lines[number - 1].prefix(1000).prefix { $0 != "#" } }
+            func oddity(_ number: Int) -> Unicode.Scalar? {
+                code(number).unicodeScalars.first { !$0.isASCII && $0 != "\u{fffd}" }
+            }
+            // The parser may notice a mistake only some lines later.
+            let (line, near) = (code(item.line), max(1, item.line - (isSyntax ? 5 : 0))...item.line)
             if isSyntax, line.prefix(while: \.isWhitespace).contains("\t") {
                 error.items[index].remedy = "a tab indents line \(item.line): use spaces"
-            } else if let odd = line.unicodeScalars.first(where: {
-                !$0.isASCII && !$0.properties.isAlphabetic && $0 != "\u{fffd}"
-            }) {
+            } else if isSyntax, text.contains("```") {
+                error.items[index].remedy = "the file has Markdown: keep only the lines between the ```"
+            } else if let number = near.last(where: { oddity($0) != nil }), let odd = oddity(number) {
                 let name = odd.properties.name?.lowercased() ?? "special character"
                 error.items[index].remedy +=
-                    "; line \(item.line) has a \(name), U+\(String(odd.value | 0x10000, radix: 16, uppercase: true).suffix(odd.value > 0xffff ? 6 : 4)): type it again"
+                    "; line \(number) has a \(name), U+\(String(odd.value | 0x10000, radix: 16, uppercase: true).suffix(odd.value > 0xffff ? 6 : 4))"
             } else if isSyntax, line.contains("::") {
                 error.items[index].remedy = "put IPv6 addresses in quotes"
             }

@@ -69,8 +69,9 @@ package struct ManifestReader {
         let defaults = kinds.filter { $0.layout == .mapWithDefault }
         let keys = defaults.flatMap(\.keyNames) + kinds.map(\.section) + ["tenants", "lab"]
         // Keys that begin with `x-` only hold anchors.
-        let extensions = root.members.map(\.key).filter { $0.hasPrefix("x-") }.prefix(100)
-        _ = yaml.members(root, "", known: keys + extensions)
+        var own = root
+        if own.isObject { own.members.removeAll { $0.key.hasPrefix("x-") } }
+        _ = yaml.members(own, "", known: keys)
         for key in defaults.compactMap({ ObjectKey($0, "default") }) {
             let object = TopologyObject(
                 key, from: key.kind.ownMembers(of: root), yaml, in: topology, onto: topology[key])

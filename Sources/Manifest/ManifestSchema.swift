@@ -43,8 +43,13 @@ package enum ManifestSchema {
 
     private static func field(_ key: Key) -> Value {
         var schema: Value = key.inner.written(in: .manifest).isEmpty ? [:] : oneOrMore(record(key.inner))
+        // Records whose required key is only in the API stand under that key here.
+        if key.inner.contains(where: { $0.dialects == [.api] && !$0.requiredIn.isEmpty }) {
+            schema = ["additionalProperties": record(key.inner)]
+        }
         schema["description"] = .string(
-            "\(key.help) (\(key.syntax))." + (key.usual.isEmpty ? "" : " Default: \(key.usual)."))
+            "\(key.help) (\(key.syntax))."
+                + (key.usual.isEmpty || key.requiredIn.contains(.manifest) ? "" : " Default: \(key.usual)."))
         if case .string(_, let words?, _, _) = key.schema { schema["examples"] = .array(words.map(Value.string)) }
         return schema
     }

@@ -91,6 +91,9 @@ package final class YAMLReader {
                 throw Failure("*\(name) has no anchor", "write &\(name) at an earlier value", at: position)
             }
             try count(anchor.size, at: position)
+            guard depth + anchor.value.height <= ManifestLimits.depth else {
+                throw Failure("aliases are nested too deeply", "write some of them out", at: position)
+            }
             return Value(anchor.value.content, at: position)
         case YAML_SCALAR_EVENT: value.content = try scalar(event, at: position)
         case YAML_SEQUENCE_START_EVENT:
@@ -175,4 +178,8 @@ package final class YAMLReader {
 
 extension Value.Position {
     fileprivate init(_ mark: yaml_mark_t) { self.init(line: mark.line + 1, column: mark.column + 1) }
+}
+
+extension Value {
+    fileprivate var height: Int { 1 + ((isArray ? items : members.map { $0.value }).map { $0.height }.max() ?? 0) }
 }

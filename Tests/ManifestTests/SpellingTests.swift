@@ -45,6 +45,17 @@ import Topology
         #expect(ManifestFile.text(of: units.withUnsafeBytes { Array($0) }) == "# Büro\r\n")
     }
 
+    @Test func `a route keeps its gateway in any spelling`() throws {
+        func router(_ route: String) throws -> Topology {
+            try ManifestReader.read(
+                "tenants: { t: { routers: { r: { ports: { up: { address: 'fd00::2/64' } }, routes: { \(route) } } } } }",
+                file: "m"
+            ).topology
+        }
+        #expect(
+            try router("to: Default, via: 'fd00::1 ', port: 'up '") == router("to: default, via: 'fd00::1', port: up"))
+    }
+
     @Test func `Latin-1 may stand in comments only`() throws {
         func read(_ text: String) throws -> Manifest {
             try ManifestReader.read(ManifestFile.text(of: text.unicodeScalars.map { UInt8($0.value) }), file: "m")

@@ -128,7 +128,9 @@ extension Port: ObjectType {
         }
         // A client that changes something else sends back the MAC that it read.
         if let source = given["macSource"], source != "configured" { mac = Port.derivedMAC(for: path) }
-        let (host, isManifest) = (given["host"]?.text, scope.reading.dialect == .manifest)
+        let (host, isManifest) = (
+            given["host"].flatMap { Form.name.read($0, scope) }, scope.reading.dialect == .manifest
+        )
         switch (host, given["interface"]?.text ?? host.flatMap { _ in impliedInterface }) {
         case (_, "none"?) where isManifest: appliedBinding = .unbound
         case (let host?, let interface?):

@@ -79,10 +79,10 @@ extension Route: Record {
     package var caption: String? { "to \(destination)" }
 
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
-        let port = given["port"]?.text.flatMap { PortPath("\(scope.path)/\($0)") }
-        if let gateway = given["via"]?.text.flatMap({ IPAddress($0) }) {
+        let port = given["port"].flatMap { Form.name.read($0, scope) }.flatMap { PortPath("\(scope.path)/\($0)") }
+        if let gateway = given["via"].flatMap({ Form.address.read($0, scope) }) {
             nextHop = .gateway(gateway, port: port)
-            if given["to"]?.text == "default" { destination = .all(gateway.family) }
+            if given["to"]?.text?.contains("/") == false { destination = .all(gateway.family) }
         } else if let port {
             nextHop = .port(port)
         } else if given["type"] == nil {
