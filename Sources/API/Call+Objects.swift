@@ -32,6 +32,11 @@ extension Call {
     /// Checks that the caller may replace an object, or with `nil` delete it.
     func mayChange(_ key: ObjectKey, to object: TopologyObject?, _ topology: Topology) throws(APIError) {
         try mayWrite(key.tenant)
+        if caller.tenant == nil, let secret = object?.content.hiddenSecret, topology[key]?.content.hiddenSecret == nil {
+            throw .invalid(
+                key.label, "\(secret) is hidden, as in the export of a tenant or viewer",
+                "write the real one, or export as an operator")
+        }
         guard caller.tenant != nil,
             let change = object == nil ? topology[key]?.enforcedField : object?.reservedChange(from: topology[key])
         else { return }

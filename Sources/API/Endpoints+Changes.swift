@@ -159,6 +159,16 @@ struct ChangeEndpoints {
             running: isLab ? nil : manifest.running, isRecorded: state.format >= TopologyObject.recordFormat,
             removes: !keep)
         for item in plan.items { try call.mayChange(item.key, to: item.object, state.topology) }
+        // Deleting the far end too would let a provider's manifest cut off the tenants that it forgot.
+        for item in plan.items where item.action == .delete && item.key.kind.naming == .ofDevice {
+            guard let far = state.topology.cascade(of: item.key).first, !tenants.contains(far.path.tenant) else {
+                continue
+            }
+            throw APIError.invalid(
+                item.key.name, "is linked to \(far.name) of another tenant, but isn't in \(file)",
+                "keep the link, as selvage export shows it; or as an operator: selvage delete port \(item.key.name) --cascade"
+            )
+        }
         var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
             "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
         }

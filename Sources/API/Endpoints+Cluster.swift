@@ -101,7 +101,7 @@ struct ClusterEndpoints {
             parameters: [.query("days", .integer(0...90), "Time during which both authorities are valid. Default: 7.")],
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in
-            try await node.rotateAuthority(days: try call.number("days", 0...90) ?? 7)
+            try await node.rotateAuthority(days: try call.number("days", 0...90))
             return .empty
         }
     }

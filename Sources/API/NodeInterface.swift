@@ -26,7 +26,7 @@ package protocol NodeInterface: Sendable {
     /// Replaces the key that encrypts flow state.
     func rotateStateSecret() async throws
     /// Replaces the authority that signs certificates, after clients have had some days to trust the new one.
-    func rotateAuthority(days: Int) async throws
+    func rotateAuthority(days: Int?) async throws
     func signClient(_ request: ClientCertificateRequest) async throws -> ClientCertificateAnswer
     /// The reason why this node isn't ready, or `nil` if it is.
     func whyNotReady() async -> String?

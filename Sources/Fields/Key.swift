@@ -23,6 +23,8 @@ package struct Key: Sendable {
     package var usual: String
     /// Whether only operators see this field, or one inside it.
     var hasSecrets: Bool
+    /// The text that others see in place of this secret.
+    var placeholder: String?
     package var dialects = Dialect.allCases
     package var requiredIn: [Dialect] = []
     /// Whether manifests have the inner keys in place of this one.
@@ -36,6 +38,12 @@ package struct Key: Sendable {
     package var keepsItems = false
 
     package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }
+
+    /// The name of a secret that a value of this field has only the placeholder of.
+    func hiddenSecret(in value: Value) -> String? {
+        if let placeholder { return value.text == placeholder ? name : nil }
+        return inner.lazy.flatMap { key in value.items.compactMap { $0[key.apiName].flatMap(key.hiddenSecret) } }.first
+    }
 
     /// The newest format of this field and those inside it.
     package var newestFormat: UInt8 { inner.reduce(since) { max($0, $1.newestFormat) } }

@@ -74,6 +74,14 @@ extension Record {
         for field in Self.fields { field.keepSecrets(of: old, in: &self) }
     }
 
+    /// The name of a secret that the record has only the placeholder of.
+    package var hiddenSecret: String? {
+        for field in Self.fields where field.key.hasSecrets && field.isSet(self) {
+            if let name = field.key.hiddenSecret(in: field.write(self, .api)) { return name }
+        }
+        return nil
+    }
+
     /// The record on one line, without the key that names it.
     package func words(without key: String) -> String {
         var value = value(.manifest)

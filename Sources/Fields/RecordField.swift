@@ -130,7 +130,7 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.
     package func secret(_ placeholder: String) -> Self {
-        with { $0.key.hasSecrets = true }.with {
+        with { ($0.key.hasSecrets, $0.key.placeholder) = (true, placeholder) }.with {
             $0.write = { [write] in $1.hidesSecrets ? .string(placeholder) : write($0, $1) }
         }
     }

@@ -122,6 +122,8 @@ def tenants(c):
     check("password and filter stay", all(word in c.ask("n1", "export") for word in ("s3cret", "inbound: guard")))
     refused("it doesn't change the provider's end", "may not change", 1, lambda: tenant("apply", saved(c, plain.replace("100.64.0.", "100.64.9."))))
     refused("nor find other routers", "does not exist", 1, lambda: tenant("apply", saved(c, plain.replace("provider/edge", "provider/private"))))
+    refused("a hidden password is never stored", "password is hidden", 1, lambda: c.ask("n1", "apply", saved(c, plain.replace("65100", "65101"))))
+    refused("a provider's manifest cuts no tenant off", "--cascade", 1, lambda: c.ask("n1", "apply", saved(c, "tenants: { provider: {} }")))
     context = ssl.create_default_context(cafile=authorities)
     links = [http.client.HTTPSConnection("192.0.2.1", 7421, context=context, timeout=20) for _ in range(260)]
     for link in links:

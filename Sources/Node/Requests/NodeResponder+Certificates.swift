@@ -26,7 +26,7 @@ extension NodeResponder {
     }
 
     /// Starts to replace the signing authority. ``Housekeeping`` completes it.
-    func rotateAuthority(days: Int) async throws {
+    func rotateAuthority(days: Int?) async throws {
         try await replica.barrier()
         let state = replica.state
         guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil,
@@ -34,12 +34,22 @@ extension NodeResponder {
         else {
             throw Certificates.noKey
         }
+        // A leader of version 0.2 wouldn't wait.
+        let canWait = state.nodes(without: Transaction.baseFormat + 1).isEmpty
+        let days = days ?? (canWait ? 7 : 0)
+        guard canWait || days == 0 else {
+            throw StoreRefusal.refused(
+                "nodes of version 0.2 end the old authority at once", "upgrade them first, or pass --grace-days 0")
+        }
         // Nodes need time to renew their certificates before the old authority expires.
         let latest = try Certificate(pem: old.certificate).notAfter - 86_400
         old.notAfter = min(old.notAfter, latest, wallSeconds() + Int64(days) * 86_400)
         for other in state.authorities.values where other.state != .active {
-            if other.state == .trusted, !(await isKeyKept(other)) {
-                // No reachable node has its key, so it can never sign.
+            // Certificates are dated back.
+            let made = try Certificate(pem: other.certificate).notBefore
+            let isExposed = state.removed.values.contains { $0.at >= made + Founding.clockSkew }
+            if other.state == .trusted, await !isKeyKept(other) || isExposed {
+                // No reachable node has its key, so it can never sign; or a removed node may have it, so it must not.
                 try await submit([.deleteAuthority(other.fingerprint)])
                 continue
             }

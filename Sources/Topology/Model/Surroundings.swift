@@ -33,7 +33,12 @@ package struct Surroundings {
             var port = cluster?.ports[new.path]
         else { return end }
         // A port with another use stays as it is, and the link is refused.
-        if port.peer == new.peer { (port.addresses, port.vlan) = (new.addresses, new.vlan) }
+        guard let near = port.peer, near == new.peer else { return TopologyObject(port) }
+        if port.kind == .router {
+            port.addresses = new.addresses
+        } else if cluster?.routers[near.device] != nil {
+            port.vlan = new.vlan
+        }
         return TopologyObject(port)
     }
 

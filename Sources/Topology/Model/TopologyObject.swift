@@ -45,9 +45,12 @@ package struct TopologyObject: Sendable, Equatable {
     /// The fields as the API has them, after a JSON merge patch.
     package func value(patchedBy patch: Value) -> Value {
         var value = value(.api)
-        // A MAC that the patch sets is configured, whatever the old one was.
+        // A new MAC is configured, whatever the old one was.
         if patch["mac"] != nil { value["macSource"] = nil }
-        return value.merging(patch)
+        value = value.merging(patch)
+        // An owner that is only left out would stay.
+        if patch["owner"]?.isNull == true { value["owner"] = "none" }
+        return value
     }
 
     /// See ``Record/keepSecrets(of:)``.
