@@ -6,8 +6,8 @@ import Topology
 
 /// Watches changes as server-sent events. All events of a revision have it as their id.
 extension ChangeEndpoints {
-    /// Bytes of one write. The event loop encrypts a write of each watcher before it turns to other requests.
-    private static let sliceBytes = 32 << 10
+    /// Bytes of one write at most, so that encrypting it fits into a turn of ``StreamPacer``.
+    private static let sliceBytes = 128 << 10
 
     var watch: Endpoint {
         Endpoint(
@@ -80,15 +80,22 @@ extension ChangeEndpoints {
                 try await send(WatchEvents.event("compacted", until))
                 return
             case .changes(let entries):
+                var rest = ByteBuffer()
                 for entry in entries {
-                    var rest = events.events(of: entry, filter)
-                    // A write waits for the client, and fails when it has gone.
-                    while rest.readableBytes > 0,
-                        let slice = rest.readSlice(length: min(rest.readableBytes, Self.sliceBytes))
-                    { try await send(slice) }
+                    let next = events.events(of: entry, filter)
+                    // Small revisions share a write. Large ones aren't copied. A write waits for the client, and fails when it has gone.
+                    if rest.readableBytes + next.readableBytes <= Self.sliceBytes {
+                        rest.writeImmutableBuffer(next)
+                    } else {
+                        if rest.readableBytes > 0 { try await send(rest) }
+                        rest = next
+                        while let slice = rest.readSlice(length: Self.sliceBytes) { try await send(slice) }
+                        rest = rest.withUnsafeReadableBytes { ByteBuffer(copying: $0) }
+                    }
                     try Task.checkCancellation()
                     revision = entry.revision
                 }
+                if rest.readableBytes > 0 { try await send(rest) }
             }
             if !isNews {
                 try await send(WatchEvents.event("progress", revision))

@@ -23,6 +23,7 @@ final class HTTPConnection: ChannelInboundHandler {
     private let responder: APIResponder
     /// Runs tasks on this connection's event loop.
     private let executor: ThreadExecutor
+    private let pacer: StreamPacer
     /// `nil` if callers aren't limited, or once this connection is counted.
     private var callers: ConnectionShares?
     private var date = (seconds: Int64(0), text: "")
@@ -43,8 +44,8 @@ final class HTTPConnection: ChannelInboundHandler {
     /// response (RFC 9112 section 9.6).
     private static let lingerTime = TimeAmount.seconds(2)
 
-    init(_ responder: APIResponder, _ executor: ThreadExecutor, callers: ConnectionShares?) {
-        (self.responder, self.executor, self.callers) = (responder, executor, callers)
+    init(_ responder: APIResponder, _ executor: ThreadExecutor, _ pacer: StreamPacer, callers: ConnectionShares?) {
+        (self.responder, self.executor, self.pacer, self.callers) = (responder, executor, pacer, callers)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -184,7 +185,7 @@ final class HTTPConnection: ChannelInboundHandler {
     private func writePart(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
         let written = context.eventLoop.makePromise(of: Void.self)
         unsent += 1
-        context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written)
+        pacer.add { context.writeAndFlush(Self.wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written) }
         return written.futureResult.always { [bound = NIOLoopBound(self, eventLoop: context.eventLoop)] _ in
             bound.value.unsent -= 1
         }

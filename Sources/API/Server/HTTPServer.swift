@@ -39,6 +39,7 @@ final class HTTPServer: Sendable {
             ConnectionShares(limit: connectionLimit / 2), ConnectionShares(limit: connectionLimit / 4)
         )
         let loop = group.next()
+        let pacer = StreamPacer(loop)
         let executor = ThreadExecutor { loop.execute($0) }
         let bootstrap = ServerBootstrap(group: loop)
             .serverChannelOption(.backlog, value: 256)
@@ -61,7 +62,8 @@ final class HTTPServer: Sendable {
                     try pipeline.configureHTTPServerPipeline(
                         withErrorHandling: false, withEncoderConfiguration: .init(),
                         withDecoderLimitConfiguration: HTTPServer.headerLimits)
-                    try pipeline.addHandler(HTTPConnection(responder, executor, callers: tls == nil ? nil : callers))
+                    try pipeline.addHandler(
+                        HTTPConnection(responder, executor, pacer, callers: tls == nil ? nil : callers))
                 }
             }
         switch place {

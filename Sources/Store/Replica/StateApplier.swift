@@ -114,8 +114,11 @@ final class StateApplier: Sendable {
         var changes: [HistoryEntry] = []
         for entry in entries {
             do throws(MalformedBytes) {
-                let result = try update(isLong: entry.size > StateApplier.longEntry) { state throws(MalformedBytes) in
-                    let result = try state.apply(entry)
+                var command: Transaction?
+                if case .command(let bytes) = entry.content { command = try Transaction(decoding: bytes) }
+                let result = try update(isLong: entry.size > StateApplier.longEntry || command?.changesDevice == true) {
+                    state throws(MalformedBytes) in
+                    let result = try state.apply(entry, decoded: command)
                     if !result.objects.isEmpty {
                         changes.append(
                             HistoryEntry(
@@ -200,5 +203,18 @@ final class StateApplier: Sendable {
         }
         thread.finish()
         outlets.withLock { $0 = nil }
+    }
+}
+
+extension Transaction {
+    /// Whether all ports of a device are checked or deleted, however short the command is.
+    fileprivate var changesDevice: Bool {
+        operations.contains {
+            switch $0 {
+            case .put(let object): object.kind.layout == .devices
+            case .delete(let key, _): key.kind.layout == .devices
+            default: false
+            }
+        }
     }
 }

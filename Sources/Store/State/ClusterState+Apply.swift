@@ -24,7 +24,9 @@ extension ClusterState {
     /// Applies the next log entry.
     ///
     /// - Throws: ``MalformedBytes`` if this version can't read the entry. The node must stop, or it would diverge.
-    package mutating func apply(_ entry: Entry) throws(MalformedBytes) -> Applied {
+    ///
+    /// - Parameter decoded: the entry's command, if the caller has it already.
+    package mutating func apply(_ entry: Entry, decoded: Transaction? = nil) throws(MalformedBytes) -> Applied {
         guard entry.index == self.applied.index + 1 else {
             throw MalformedBytes("entry \(entry.index) behind entry \(self.applied.index)")
         }
@@ -35,7 +37,7 @@ extension ClusterState {
             self.members = members
             applied.changesCluster = true
         case .command(let bytes):
-            let transaction = try Transaction(decoding: bytes)
+            let transaction = if let decoded { decoded } else { try Transaction(decoding: bytes) }
             apply(transaction, at: entry.index, &applied)
         }
         self.applied = entry.position
