@@ -18,6 +18,12 @@ extension ObjectKind {
         naming.parts.map { .path($0, $0 == "name" ? "The \(words)'s own name." : "The \($0).") }
     }
 
+    var readParameters: [Endpoint.Parameter] {
+        [.stale]
+            + (layout == .inTenant
+                ? [.query("all", .boolean, "Include tenants that have objects, but no settings.")] : [])
+    }
+
     func key(_ call: Call) throws(APIError) -> ObjectKey {
         let path = naming.parts.map(call.part).joined(separator: "/")
         guard let key = ObjectKey(self, path) else { throw .notFound("\(name) \(path)") }
@@ -64,7 +70,7 @@ struct ObjectEndpoints {
             .query("limit", .integer(1...5000), "Objects per page. Default: 500."),
             .query(
                 "after", .name(kind.naming.rawValue),
-                "Continue after this name: `next` of the previous page."), .stale,
+                "Continue after this name: `next` of the previous page."),
         ]
         // Version 0.2.0 of the command sends these whatever it lists.
         let ignored = "Accepted but ignored for \(kind.plural)."
@@ -75,7 +81,7 @@ struct ObjectEndpoints {
                 kind.naming == .ofDevice ? "Only ports of this device, `tenant/device`." : ignored),
             .query("host", .string(), kind.naming == .ofDevice ? "Only ports on this host." : ignored),
         ]
-        parameters = filters + parameters
+        parameters = filters + parameters + kind.readParameters
         return Endpoint(
             method: .get, path: "/v1/\(kind.plural)", id: "list-\(kind.plural)", tag: kind.plural,
             summary: "List \(kind.plural), in order of name.", access: .known, parameters: parameters,
@@ -92,7 +98,7 @@ struct ObjectEndpoints {
             if kind.naming == .plain { try call.mayRead(nil) }
             let state = try await ObjectEndpoints.state(call, node)
             let keys =
-                kind.layout == .inTenant
+                try call.flag("all")
                 ? state.topology.tenants.compactMap { ObjectKey(kind, $0) }
                 : state.topology.keys(of: kind, tenant: tenant, device: device, host: call.query["host"])
             let (page, hasMore) = Topology.page(of: keys, after: call.query["after"] ?? "", limit: limit)
@@ -108,13 +114,14 @@ struct ObjectEndpoints {
     private func read(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
             method: .get, path: kind.path, id: "get-\(kind.name)", tag: kind.plural,
-            summary: "One \(kind.name).", access: .known, parameters: kind.parameters + [.stale],
+            summary: "One \(kind.name).", access: .known, parameters: kind.parameters + kind.readParameters,
             answers: [.init(status: 200, text: "The \(kind.name).", schema: Schemas.object(kind))],
             problems: [404, 503]
         ) { [node] call in
             let key = try kind.key(call)
             try call.mayRead(key.tenant)
             let state = try await ObjectEndpoints.state(call, node)
+            if state.version(of: key) == nil, try !call.flag("all") { throw APIError.notFound("\(key)") }
             return try ObjectEndpoints.reply(key, state, 200, caller: call.caller)
         }
     }

@@ -114,7 +114,9 @@ struct GetCommand: ReportingCommand {
             guard let name else { return }
             for kind in kinds {
                 let path = "/v1/\(kind.plural)/\(percentEncoded(name))"
-                if try await client.ask({ try await $0.send("GET", path, query: [("stale", "true")]) }).status != 404 {
+                if try await client.ask({
+                    try await $0.send("GET", path, query: [("stale", "true")] + Objects.all(kind))
+                }).status != 404 {
                     return
                 }
             }

@@ -32,10 +32,14 @@ enum Objects {
         throw Complaint("\(text): not the name of a \(kind.name): write \(form)", ExitStatus.usage)
     }
 
+    /// The query that includes tenants without settings.
+    static func all(_ kind: ObjectKind) -> [(String, String)] { kind.layout == .inTenant ? [("all", "true")] : [] }
+
     static func one(
         _ client: ClientOptions, _ kind: ObjectKind, _ name: String, _ query: [(String, String)]
     ) async throws -> Value {
-        try await client.get("/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query)
+        try await client.get(
+            "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query + all(kind))
     }
 
     static func list(
@@ -44,7 +48,7 @@ enum Objects {
         var all: [Value] = []
         var after: String?
         repeat {
-            let sent = query + [("limit", "5000")] + (after.map { [("after", $0)] } ?? [])
+            let sent = query + Self.all(kind) + [("limit", "5000")] + (after.map { [("after", $0)] } ?? [])
             let page = try await client.get("/v1/\(kind.plural)", sent)
             all += page["items"]?.items ?? []
             after = page["next"]?.text

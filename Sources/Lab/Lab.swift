@@ -55,7 +55,11 @@ package struct Lab: Sendable {
         try text.write(
             toFile: lab.directory.manifest, atomically: true, encoding: .utf8)
         do {
-            try lab.begin(file)
+            do { try lab.begin(file, mapsUser: true) } catch
+                where getuid() == 0 && "\(error)".hasPrefix("\(coveredProc)")
+            {
+                try lab.begin(file, mapsUser: false)
+            }
         } catch {
             lab.down()
             throw error
@@ -64,7 +68,13 @@ package struct Lab: Sendable {
         return lab
     }
 
-    private func begin(_ file: String) throws {
+    /// The kernel refuses a new /proc in a user namespace if it would uncover something.
+    static let coveredProc = LabError(
+        "the lab can't mount /proc, because parts of it are covered, as in most containers",
+        "run it as root or on the host, or start the container with --security-opt unmask=ALL (podman) or systempaths=unconfined (Docker)"
+    )
+
+    private func begin(_ file: String, mapsUser: Bool) throws {
         var ends: [Int32] = [0, 0]
         if pipe(&ends) < 0 { throw SystemError(errno, "make a pipe") }
         _ = fcntl(ends[0], F_SETFD, FD_CLOEXEC)
@@ -81,12 +91,12 @@ package struct Lab: Sendable {
             ],
             input: null, output: log, error: log, ownSession: true, kept: ends[1])
         var stage: Int32 = 0
-        var pid = spawn.startInNewNamespaces(mapUser: true, stage: &stage)
+        var pid = spawn.startInNewNamespaces(mapUser: mapsUser, stage: &stage)
         // Root can do without a user namespace, if the system allows none.
         if pid < 0, stage <= 2, getuid() == 0 { pid = spawn.startInNewNamespaces(mapUser: false, stage: &stage) }
         close(ends[1])
         defer { close(ends[0]) }
-        if pid < 0 { throw Lab.refusal(pid, stage) }
+        if pid < 0 { throw mapsUser ? Lab.refusal(pid, stage) : Lab.coveredProc }
         try "\(pid) \(LabDirectory.startTime(pid) ?? "")".write(
             toFile: directory.processFile, atomically: true, encoding: .utf8)
         var text = ""

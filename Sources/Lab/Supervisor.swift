@@ -54,8 +54,8 @@ package final class Supervisor: Sendable {
         do {
             try Signals.startCatching()
             try SystemError.check(cl_mount_private(), "make the mounts of the lab private")
-            // Some containers forbid this mount. Programs in the lab then see the outer /proc, which does no harm.
-            _ = cl_mount_proc()
+            // Swift's thread pool looks its threads up in /proc, and crashes in that of another PID namespace.
+            if cl_mount_proc() < 0 { throw Lab.coveredProc }
             try supervisor.build(file)
             let server = try ControlServer<LabRequest, LabResponse>(path: supervisor.directory.socket) { request in
                 supervisor.answer(request)

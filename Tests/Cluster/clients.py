@@ -123,7 +123,7 @@ def bodies(c):
     with open(large, "a") as file:
         file.write("# a comment\n" * 700_000)
     status, seconds, text = curl(c, "-T", large, "-X", "POST", "-H", "Content-Type: application/yaml", "/v1/apply")
-    check("what is too large is refused before it is sent", status == 413 and "8388608" in text and seconds < 0.9)
+    check("what is too large is refused before it is sent", status == 413 and "4194304" in text and seconds < 0.9)
     status, _, _ = curl(c, "-T", large, "-X", "POST", "-H", "Expect:", "/v1/apply")
     check("also where nobody waits to be told", status == 413)
     status, _, _ = curl(c, "-T", large, "-X", "POST", "-H", "Expect:", "-H", "Transfer-Encoding: chunked", "/v1/apply")

@@ -13,7 +13,6 @@ from cluster import Cluster, wait_for
 from servers import ROOT, blocks, isolate, page
 
 isolate()
-subprocess.run("mount -t tmpfs tmpfs /run".split(), check=True)
 work = os.environ["SELVAGE_ISOLATED"]
 selvage = Cluster(os.path.abspath(sys.argv[1]), work).run
 check("each alert fires, and only on trouble", subprocess.call(["promtool", "test", "rules", f"{ROOT}/Tests/Cluster/alerts.test.yml"]) == 0)

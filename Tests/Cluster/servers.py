@@ -12,6 +12,12 @@ from hosts import Place
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 
 
+def control_groups(name):
+    """A control group in each hierarchy that systemd uses. Containers in one group would manage each other's services."""
+    with open("/proc/mounts") as mounts:
+        return [f"{line.split()[1]}/{name}" for line in mounts if " cgroup2 " in line or "name=systemd" in line]
+
+
 def isolate():
     """Runs the script again with mounts, processes and a network of its own, so that nothing outlives it."""
     if os.getuid():
@@ -19,9 +25,12 @@ def isolate():
         sys.exit()
     if "SELVAGE_ISOLATED" not in os.environ:
         with tempfile.TemporaryDirectory(prefix="selvage-servers-") as work:
-            sys.exit(subprocess.call(["unshare", "--net", "--pid", "--kill-child", "--mount-proc", sys.executable, *sys.argv],
-                                     env={**os.environ, "SELVAGE_ISOLATED": work}))
-    subprocess.run("ip link set lo up && ip link add switch up type bridge", shell=True, check=True)
+            status = subprocess.call(["unshare", "--net", "--pid", "--kill-child", "--mount-proc", sys.executable, *sys.argv],
+                                     env={**os.environ, "SELVAGE_ISOLATED": work})
+        for group in filter(os.path.exists, control_groups(os.path.basename(work))):
+            subprocess.run(["find", group, "-type", "d", "-delete"], check=False)
+        sys.exit(status)
+    subprocess.run("mount -t tmpfs tmpfs /run && ip link set lo up && ip link add switch up type bridge", shell=True, check=True)
 
 
 def page(name):
@@ -45,8 +54,10 @@ class Server:
         # The mount is private: outside, the directory stays empty, and nothing that is removed is this machine's.
         subprocess.run(f"ip link set {self.name} master switch up && cd {work} && mkdir root clone && mount --bind -o ro / root && "
                        f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/cluster-examples clone", shell=True, check=True)
+        enter = "".join(f"mkdir -p {group}; echo 0 >{group}/cgroup.procs; " for group in control_groups("/".join(work.split("/")[-2:])))
         self.process = subprocess.Popen(
-            ["systemd-nspawn", "--quiet", f"--directory={work}/root", f"--machine={self.name}", "--volatile=overlay", "--boot",
+            ["sh", "-ec", enter + 'exec "$@"', "boot",
+             "systemd-nspawn", "--quiet", f"--directory={work}/root", f"--machine={self.name}", "--volatile=overlay", "--boot",
              "--register=no", "--link-journal=no", "--keep-unit", "--capability=all", f"--network-namespace-path=/proc/{self.network.process.pid}/ns/net",
              f"--bind={work}/clone:/opt/clone", f"--bind-ro={binary}:/opt/clone/.build/release/selvage", "--", "--unit=basic.target"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_NSPAWN_LOCK": "0"})
@@ -69,6 +80,7 @@ class Server:
         machine = Place()
         machine.cable("eth0", self.network, "tap0")
         self.network.run("ip", "link", "set", "tap0", "up")
+        machine.run("ip", "link", "set", "eth0", "address", f"52:54:00:00:00:{address[-2:]}")
         machine.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
         return machine
 

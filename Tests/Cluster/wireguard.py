@@ -28,8 +28,6 @@ def is_readable():
 
 
 isolate()
-# wireguard-go, which needs no kernel module, keeps its sockets there.
-subprocess.run("mount -t tmpfs tmpfs /run".split(), check=True)
 c = Hosts(os.path.abspath(sys.argv[1]), os.environ["SELVAGE_ISOLATED"])
 apply = lambda text: c.request("n1", "POST", "/v1/apply?wait=true", dict(blocks(text))["yaml"])[1]["applied"]
 c.found("n1")
