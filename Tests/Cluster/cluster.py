@@ -27,16 +27,16 @@ class UnixConnection(http.client.HTTPConnection):
 
 
 def wait_for(condition, seconds, what):
-    end = time.monotonic() + seconds
+    end, last = time.monotonic() + seconds, None
     while True:
         try:
             value = condition()
             if value:
                 return value
-        except (OSError, Refused, StopIteration, http.client.HTTPException):
-            pass
+        except (OSError, Refused, StopIteration, http.client.HTTPException) as error:
+            last = error
         if time.monotonic() > end:
-            raise AssertionError(f"{what} did not happen within {seconds} s")
+            raise AssertionError(f"{what} did not happen within {seconds} s") from last
         time.sleep(0.02)
 
 

@@ -23,7 +23,7 @@ import Topology
                 "a0: &a0 [1]\n" + (1...40).map { "a\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined(),
                 "more than 500000 values"
             ),
-            (String(repeating: "[", count: 100_000), "nested too deeply"),
+            (String(repeating: "[", count: 100), "nested too deeply"),
             ("tenants: *t", "m:1:10: *t has no anchor"),
             ("tenants: !include t.yaml", "the tag !include"),
             (

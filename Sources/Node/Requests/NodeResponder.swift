@@ -41,8 +41,14 @@ struct NodeResponder: NodeInterface {
     func finishUpgrade(force: Bool) async throws -> UpgradeAnswer {
         let before = replica.state.format
         if before < Transaction.format {
-            let status = try await replica.status()
             let names = replica.state.nodes
+            // Followers connect to each other only when they have something to send.
+            await withTaskGroup { group in
+                for id in names.keys where id != replica.id {
+                    group.addTask { _ = try? await context.ask(id, .digests) }
+                }
+            }
+            let status = try await replica.status()
             let silent = status.peers.filter { !$0.isConnected }.compactMap { names[$0.id]?.name }.sorted()
             if !silent.isEmpty, !force {
                 throw StoreRefusal.refused(
