@@ -138,7 +138,7 @@ let package = Package(
             "API",
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
-                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway",
+                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),

@@ -53,7 +53,13 @@ package struct ClientOptions: ParsableArguments {
     func ask<Value>(_ body: (APIClient) async throws -> Value) async throws -> Value {
         var failure: any Error = Complaint("there is no node to query")
         for client in try clients() {
-            do { return try await body(client) } catch let error as ClientError { failure = error }
+            do { return try await body(client) } catch let error as ClientError { failure = error } catch let error
+                as TLSError
+            {
+                throw Complaint(
+                    "\(error)\n    check the API's port (7421 by default), and that --ca and --cert are newer than the last rotation or recovery"
+                )
+            }
         }
         throw failure
     }
@@ -82,6 +88,9 @@ package struct ClientOptions: ParsableArguments {
         }
         guard let ca else {
             throw Complaint("--server needs --ca: a file with the cluster's authorities", ExitStatus.usage)
+        }
+        if key != nil, cert == nil, accessKey == nil {
+            throw Complaint("--key belongs to --cert; a key of selvage cluster keys goes with --access-key")
         }
         let authorities = Certificate.all(pem: try text(ca))
         guard !authorities.isEmpty else { throw Complaint("--ca \(ca): has no certificate") }

@@ -72,7 +72,7 @@ extension ClusterCommand {
                     file, node.node, cluster: cluster, in: NodeDirectory(node.data))
                 print(
                     """
-                    Cluster \(done.cluster) begins with revision \(done.revision); its first node is \(node.name).
+                    Cluster \(done.cluster) has the topology of revision \(done.revision); its first node is \(node.name).
                     Start it:             \(ClusterCommand.start(node.data))
                     """)
             }
@@ -238,13 +238,17 @@ extension ClusterCommand {
             @OptionGroup(title: "Connection") var client: ClientOptions
             @OptionGroup var output: OutputOptions
             @Argument(help: "Its name.") var name: String
-            @Option(help: "The key's role: viewer, tenant:NAME or operator.") var role = "viewer"
+            @Option(help: "viewer, tenant:NAME or operator. Without this option an existing key keeps its role.")
+            var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
             @Flag(help: "Replace the secret of an existing key without a question or a warning.") var renew = false
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
                 let old = renew ? nil : keys.first { $0.name == name }
+                // The default role would let a tenant's key read all tenants.
+                let namesRole = CommandLine.arguments.contains { $0.hasPrefix("--role") }
+                let role = namesRole ? role : keys.first { $0.name == name }?.role ?? role
                 try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
                 let request = KeyRequest(name: name, role: role, days: days)
                 let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)

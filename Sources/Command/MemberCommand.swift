@@ -120,7 +120,12 @@ struct MemberCommand: ReportingCommand {
                 "PUT", path, query: waiting.query, headers: [("If-Match", "\(revision)")], body: sent)
         }
         let answer = try ChangeAnswer(response)
-        let what = remove ? "is out of" : add ? "is in" : "is set in"
+        let what =
+            remove
+            ? "is out of"
+            : add
+                ? "is in"
+                : "has \([state.map { "state \($0)" }, weight.map { "weight \($0)" }].compactMap(\.self).joined(separator: " and ")) in"
         try output.show(answer) { print("\(member) \(what) \(pool), revision \(answer.revision)") }
         try waiting.report(answer.wait)
     }

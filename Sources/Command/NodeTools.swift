@@ -191,7 +191,9 @@ struct TopologyCommand: ReportingCommand {
         let text = String(decoding: answer.body, as: UTF8.self)
         try output.show(YAMLReader.parse(text, file: "export", isBounded: false)) {
             print("revision \(answer.headers["selvage-revision"] ?? "?")")
-            for line in tree(try ManifestReader.read(text, file: "export", isBounded: false).topology) { print(line) }
+            for line in tree(
+                try ManifestReader.read(text, file: "export", isBounded: false, assumesCluster: true).topology)
+            { print(line) }
         }
     }
 }

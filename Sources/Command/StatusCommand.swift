@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import ArgumentParser
+import Fields
+import Topology
 
 /// `selvage status`.
 struct StatusCommand: ReportingCommand {
@@ -26,16 +28,31 @@ struct StatusCommand: ReportingCommand {
             return (other.name, Task { isDown ? nil : try? await client.ask(Questions.status, host: other.name) })
         }
         for (name, question) in others {
-            if let answer = await question.value { answers.append(answer) } else { silent.append(name) }
+            if let answer = await question.value {
+                answers.append(answer)
+            } else {
+                silent.append("\(name): its node doesn't answer")
+            }
         }
-        try show(answers, silent: silent)
+        try show(answers, problems: silent + (try await mismatches(Set(cluster.nodes.map(\.name)))))
     }
 
-    private func show(_ answers: [StatusAnswer], silent: [String] = []) throws {
-        for host in silent {
-            let line = "problem: \(host): its node doesn't answer"
-            if output.isTable { print(line) } else { note(line) }
+    /// Hosts whose ports have no node, and nodes without a host.
+    private func mismatches(_ nodes: Set<String>) async throws -> [String] {
+        let stale = [("stale", "true")]
+        let hosts = Set(try await Objects.list(node.client, Host.kind, stale).compactMap { $0["name"]?.text })
+        var found = nodes.subtracting(hosts).sorted().map {
+            "\($0): its host was deleted: apply  { hosts: { \($0): { address: ADDRESS } }, tenants: {} }"
         }
+        for host in hosts.subtracting(nodes).sorted()
+        where try await !Objects.list(node.client, Port.kind, stale + [("host", host)]).isEmpty {
+            found.append("\(host): has no node, but ports: selvage get ports --host \(host)")
+        }
+        return found
+    }
+
+    private func show(_ answers: [StatusAnswer], problems: [String] = []) throws {
+        for line in problems.map({ "problem: \($0)" }) { if output.isTable { print(line) } else { note(line) } }
         try output.show(answers) {
             for status in answers {
                 let stale = status.staleSeconds.map { ["STALE: no leader for \(Int($0)) s"] } ?? []
@@ -48,7 +65,9 @@ struct StatusCommand: ReportingCommand {
                 print(
                     "\(status.host)  \(status.datapath) datapath, revision \(status.revision), up \(Int(status.uptimeSeconds)) s"
                 )
-                for line in Columns.lines(status.ports.map { [$0.port, $0.interface, $0.isBound ? "" : "not bound"] }) {
+                for line in Columns.lines(
+                    status.ports.map { [$0.port, $0.interface, $0.isBound ? $0.state ?? "" : "not bound"] })
+                {
                     print("  " + line)
                 }
             }

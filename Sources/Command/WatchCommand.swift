@@ -8,7 +8,7 @@ import Topology
 /// `selvage watch`.
 struct WatchCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "watch", abstract: "Print changes as they happen; as JSON, one a line.",
+        commandName: "watch", abstract: "Print changes as they happen. With --json each line has the whole object.",
         discussion:
             "Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there."
     )

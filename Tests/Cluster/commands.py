@@ -70,6 +70,8 @@ def printing(c):
     check("all tenants are listed", c.ask("n1", "get", "tenants").split()[-2:] == ["acme", "provider"])
     status = c.ask("n3", "status")
     check("status begins with the problems of all hosts", status.startswith("problem:") and "n2: acme/web/a is not bound" in status)
+    c.places["n2"].run("ip", "link", "add", "tap0", "type", "veth")
+    check("and marks an interface that is down", wait_for(lambda: "link down" in c.ask("n3", "status"), 10, "the mark"))
     check("bgp status names a missing interface", "none0" in c.ask("n1", "bgp", "status"))
     check("zeros are shown on request", ["parking full" in c.ask("n1", "datapath", "-o", how) for how in ("table", "wide")] == [False, True])
     try:
@@ -113,6 +115,7 @@ def tenants(c):
         file.write(key)
     tenant = lambda *command: c.run(*command, "--server", "192.0.2.1:7421", "--ca", authorities, "--access-key", file.name)
     plain = tenant("export")
+    check("a tenant sees its topology", "bridge web" in tenant("topology"))
     check("a tenant sees no password", "100.64.1.1" in plain and "s3cret" not in plain + tenant("get", "ports", "--json"))
     check("it applies its own export", "nothing to change" in tenant("apply", saved(c, plain)))
     c.request("n1", "PATCH", "/v1/ports/provider/edge/acme-gw", {"inbound": "guard"})
@@ -130,7 +133,8 @@ def tenants(c):
         link.request("GET", "/v1/pools?stale=true", headers={"Authorization": f"Bearer {key}"})
     statuses = [link.getresponse().status for link in links]
     check("one key gets 256 connections", (statuses.count(200), statuses.count(429)) == (256, 4))
-    check("replacing a key is reported", json.loads(c.ask("n1", "cluster", "keys", "create", "ci", "--json"))["replaced"])
+    again = json.loads(c.ask("n1", "cluster", "keys", "create", "ci", "--json"))
+    check("replacing a key is reported, and keeps its role", again["replaced"] and again["role"] == "tenant:acme")
 
 
 def patching(c):
@@ -161,6 +165,7 @@ def leaving(c):
     wait_for(lambda: c.roles("n1").get("n4") == "voter", 20, "n4 votes")
     c.kill("n2")
     wait_for(lambda: c.ask("n1", "cluster", "remove", "n2"), 20, "n2 is removed")
+    check("status names ports without a node", "n2: has no node" in c.ask("n1", "status"))
     refused("unless ports are left there", "--name n2", 1, lambda: c.join("n5", "n1"))
 
 

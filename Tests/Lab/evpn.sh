@@ -99,7 +99,7 @@ done
 for daemon in zebra bgpd; do eventually 10 at h4 test -S "$files/$daemon.vty"; done
 leaf() { at h4 vtysh --vty_socket "$files" "$@"; }
 at h4 cp "$work/leaf.conf" "$files/leaf.conf" && leaf -f "$files/leaf.conf" >"$work/out" 2>&1 || fail "the switch is not configured"
-status() { "$selvage" bgp status --lab $lab "$@"; }
+status() { "$selvage" bgp status -o wide --lab $lab "$@"; }
 eventually 20 counted 2 '^192.0.2.4 *65004 *established' status || fail "the sessions are not there"
 ping_ok() { eventually 1 quietly at "$1" ping -c 2 -i 0.2 -w 2 "$2" || fail "$1 does not reach $2"; }
 # seen COMMAND... PATTERN: waits until the command's output has it.
@@ -182,7 +182,7 @@ gaps "it has a peer again" "$slow" "$slow"
 kill $one $two 2>/dev/null; wait
 # The network of routers is at another address, and all is as before.
 "$selvage" export --lab $lab | sed 's/"100.64.9.1\/30"/"100.64.9.9\/30"/; s/"100.64.9.2"/"100.64.9.10"/' >"$work/other.yaml"; quietly "$selvage" apply "$work/other.yaml" --lab $lab || fail apply
-seen "$selvage" bgp status --lab $lab '^100.64.9.10 *65000 *established'
+seen "$selvage" bgp status -o wide --lab $lab '^100.64.9.10 *65000 *established'
 for vm in vm1 vm2; do for far in 172.20.0.1 2001:db8:20::1; do ping_ok acme/app/$vm $far; done; done
 
 # Bad input is refused, and the place is told.

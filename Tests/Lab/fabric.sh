@@ -8,7 +8,7 @@ cp "$here/../../cluster-examples/routed-underlay.yaml" "$work/net.yaml"
 up
 files=/run/selvage-labs/$lab
 # sessions COUNT HOST: waits until so many of a host's sessions are there and watched.
-sessions() { eventually 30 counted "$1" ' established .* up ' "$selvage" bgp status --host "$2" --lab $lab || fail "not $1 sessions of $2 are there"; }
+sessions() { eventually 30 counted "$1" ' established .* up ' "$selvage" bgp status -o wide --host "$2" --lab $lab || fail "not $1 sessions of $2 are there"; }
 # ways COUNT HOST: waits until the host has so many ways to both others.
 ways() { eventually 30 counted $((2 * $1)) 'via 10\.24' at "$2" ip route show proto bird || fail "$2 has not $1 ways to each other host"; }
 for host in h1 h2 h3; do sessions 2 $host; ways 2 $host; done
@@ -33,7 +33,7 @@ stretch "it is back"
 silence leaf2 "$files/outside/leaf2/" h1 h2 h3 || fail "leaf2 hears all the same"
 for host in h1 h2 h3; do ways 1 $host; done
 stretch "a router is silent"
-"$selvage" bgp status --lab $lab >"$work/out" 2>&1
+"$selvage" bgp status -o wide --lab $lab >"$work/out" 2>&1
 grep -q '^10\.249.*BFD' "$work/out" || fail "the reason is not told"
 heard leaf2 "$files/outside/leaf2/" h1 h2 h3 || fail "leaf2 hears nothing more"
 for host in h1 h2 h3; do sessions 2 $host; ways 2 $host; done
@@ -51,9 +51,9 @@ fi
 
 pid=$(pgrep -f "bird -c $files/h1.data/underlay") || fail "h1 has no routing daemon"
 kill -9 "$pid"
-eventually 10 prints 'daemon ended 1 times' "$selvage" bgp status --host h1 --lab $lab
+eventually 10 prints 'daemon ended 1 times' "$selvage" bgp status -o wide --host h1 --lab $lab
 sessions 2 h1; ways 2 h1
-grep -q 'daemon ended 1 times' "$work/out" || "$selvage" bgp status --host h1 --lab $lab | grep -q 'daemon ended 1 times' || fail "it is not told that the daemon ended"
+grep -q 'daemon ended 1 times' "$work/out" || "$selvage" bgp status -o wide --host h1 --lab $lab | grep -q 'daemon ended 1 times' || fail "it is not told that the daemon ended"
 most=${AGAIN:-$most} stretch "the host's routing daemon is killed, and started again"
 
 [ -z "${SHORT:-}" ] || { echo passed; exit; }

@@ -8,7 +8,7 @@ connections=${CONNECTIONS:-12}
 sed -e '/^  expect:/,$d' "$here/../../cluster-examples/multihomed.yaml" >"$work/net.yaml"
 sed -i "s/^\( *\)interface: isp.$/&\n\1daemon: ${DAEMON:-bird}/; s/\[75, 3\]/[${BFD:-75}, 3]/; s/hold: 3,/hold: ${HOLD:-3},/" "$work/net.yaml"
 # One more machine, on the host without uplinks, asks from there.
-status() { "$selvage" bgp status --lab $lab "$@"; }
+status() { "$selvage" bgp status -o wide --lab $lab "$@"; }
 # sessions COUNT [SECONDS]: waits (30 s) until so many are established.
 sessions() { eventually "${2:-30}" counted "$1" ' established ' status; }
 # isp1_serves yes|no: whether that provider has a way to the server's network; it lives on without.

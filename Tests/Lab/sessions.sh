@@ -12,7 +12,7 @@ bird)
     more='protocol static more { ipv4; route 192.0.2.128\/25 via 100.64.2.5; }' ;;
 frr) nonsense='protocol nonsense' refused='snippet, line 1: ' system='Bad Peer AS' more='ip route 192.0.2.128\/25 100.64.2.5' ;;
 esac
-status() { "$selvage" bgp status --lab $lab "$@"; }
+status() { "$selvage" bgp status -o wide --lab $lab "$@"; }
 all_say() { status >"$work/out" 2>/dev/null && grep -q -- "$1" "$work/out"; }
 # told PATTERN WHAT: waits until bgp status has a line.
 told() { eventually 30 all_say "$1" || fail "$2"; }
@@ -45,7 +45,7 @@ told '^100.64.1.5 *65201 .*'"$system" "another system is not told"
 others 3
 good; told '^100.64.1.5 *65200 *established' "the session is not there again"
 
-change 's/password: \["s3cret-1"\]/password: ["other"]/'
+change 's/password: \[s3cret-1\]/password: ["other"]/'
 told '^100.64.1.1 .*\(connect\|active\|opensent\|idle\)' "another password lets the session be"
 others 3
 good; told '^100.64.1.1 *65100 *established' "the session is not there again"
@@ -195,7 +195,7 @@ change 's/as: \["65001"\]/&, patience: ["3600000"], leaderless: ["4000"]/'
 told '^  announces 203.0.113.0' "what is to be told is not"
 alone=$(now)
 for host in h2 h3; do quietly "$selvage" lab kill $host --lab $lab || fail "lab kill $host"; done
-status() { "$selvage" bgp status --lab $lab --host h1 "$@"; }
+status() { "$selvage" bgp status -o wide --lab $lab --host h1 "$@"; }
 told 'announces nothing' "a host without a leader announces for ever"
 took=$(($(now) - alone))
 echo "without a leader for 4 s: nothing was announced after $took ms"

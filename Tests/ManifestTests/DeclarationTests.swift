@@ -133,7 +133,7 @@ import Wire
             }
             guard old.content.manager == new.content.manager else { continue }
             let plan = Plan(from: topology, to: changed, tenants: [], others: [new.key])
-            #expect(plan.items.count == 1 && plan.items[0].changes.contains { $0.contains(" -> ") }, note)
+            #expect(plan.items.count == 1 && plan.items[0].changes.contains { !$0.hasPrefix("order") }, note)
         }
     }
 

@@ -2,6 +2,7 @@
 import Agent
 import Datapath
 import Glibc
+import Netlink
 import Store
 import Topology
 
@@ -29,6 +30,8 @@ package struct StatusAnswer: Codable, Sendable {
         package var problem: String?
         /// The reason why frames of the port's machine are dropped, if they are.
         package var warning: String?
+        /// `disabled` or `link down`; `nil` if the port can carry packets.
+        package var state: String?
     }
 }
 
@@ -42,10 +45,14 @@ extension StatusAnswer {
         let warnings = ofSources.merging(Dictionary(ofPorts) { first, _ in first }) { "\($0); \($1)" }
         (host, revision, staleSeconds) = (agent.host, node.revision, replica?.leaderlessSeconds)
         (datapath, processID, uptimeSeconds) = (agent.datapath.kind.rawValue, getpid(), node.uptimeSeconds)
+        let down = Set(((try? RouteNetlink().links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
+        let topology = agent.topology
         ports = agent.bindings().map {
             Binding(
                 port: $0.port.description, interface: $0.interface, isBound: $0.number != nil, problem: $0.problem,
-                warning: warnings[$0.port])
+                warning: warnings[$0.port],
+                state: topology.ports[$0.port]?.isEnabled == false
+                    ? "disabled" : down.contains($0.interface) ? "link down" : nil)
         }
         problems = warnings.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
         problems += [agent.tunnelProblem, agent.meterProblem, agent.queueProblem, agent.collectorProblem].compactMap(

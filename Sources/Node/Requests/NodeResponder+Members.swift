@@ -67,7 +67,9 @@ extension NodeResponder {
             Cryptography.areEqual(token.secretHash, Cryptography.sha256(secret))
         else { throw refuse("is none of this cluster") }
         guard token.expires >= wallSeconds() else { throw refuse("ended \(wallSeconds() - token.expires) s ago") }
-        if let user = token.usedBy, user != NodeID(id) { throw refuse("was used already, by node \(user)") }
+        if let user = token.usedBy, user != NodeID(id) {
+            throw refuse("was used already, by node \(replica.state.nodes[user]?.name ?? user.description)")
+        }
         // Check this first, so that a failure doesn't use up the token.
         guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }
         var record = NodeRecord(
