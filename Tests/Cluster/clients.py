@@ -172,6 +172,7 @@ def half_closed(context, port, request):
 def encrypted(c):
     context = ssl.create_default_context(cafile=f"{c.data('n1')}/authorities.pem")
     context.check_hostname = False
+    context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
     request = "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     with socket.create_connection(("127.0.0.1", c.ports["n1"][1]), 10) as plain:
         # Python reports an end without close_notify as an error.
@@ -183,9 +184,9 @@ def encrypted(c):
     check("TLS ends with a word", answer.startswith(b"HTTP/1.1 200"))
     check("who ends TLS behind the question is answered", half_closed(context, c.ports["n1"][1], request).startswith(b"HTTP/1.1 200"))
     done = subprocess.run(
-        ["openssl", "s_client", "-quiet", "-no_ign_eof", "-connect", f"127.0.0.1:{c.ports['n1'][1]}",
+        ["openssl", "s_client", "-quiet", "-connect", f"127.0.0.1:{c.ports['n1'][1]}",
          "-CAfile", f"{c.data('n1')}/authorities.pem"], input=request, capture_output=True, text=True, timeout=20)
-    check("OpenSSL sees no unexpected end", "unexpected eof" not in done.stderr)
+    check("OpenSSL sees no unexpected end", "200 OK" in done.stdout and "unexpected eof" not in done.stderr)
 
 
 def many(c):

@@ -199,7 +199,10 @@ final class HTTPConnection: ChannelInboundHandler {
         let written = context.eventLoop.makePromise(of: Void.self)
         let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
         // Close only after the write: closing discards unsent data.
-        written.futureResult.whenComplete { _ in bound.value.close(mode: isEarly ? .output : .all, promise: nil) }
+        // And only after the flush has returned: within it, the `close_notify` of TLS would stay unsent.
+        written.futureResult.whenComplete { _ in
+            bound.eventLoop.execute { bound.value.close(mode: isEarly ? .output : .all, promise: nil) }
+        }
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: written)
         if isEarly {
             context.eventLoop.scheduleTask(in: HTTPConnection.lingerTime) { bound.value.close(promise: nil) }
