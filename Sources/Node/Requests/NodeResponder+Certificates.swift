@@ -16,7 +16,8 @@ extension NodeResponder {
         let state = replica.state
         guard state.stateKeys.values.allSatisfy({ $0.state == .active }) else {
             throw StoreRefusal.refused(
-                "the secret is being replaced already", "selvage state peers shows the progress; try again in a minute")
+                "the secret is being replaced already",
+                "selvage state peers shows the progress; try again in some minutes")
         }
         // The cluster accepts changes of secrets from voters only.
         guard state.nodes[replica.id]?.role == .voter else {
