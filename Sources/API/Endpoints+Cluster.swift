@@ -98,7 +98,11 @@ struct ClusterEndpoints {
             method: .post, path: "/v1/cluster/authorities/rotate", id: "rotate-authority", tag: "cluster",
             summary: "Replace the certificate authority. Nodes renew their certificates automatically.",
             access: .operator,
-            parameters: [.query("days", .integer(0...90), "Time during which both authorities are valid. Default: 7.")],
+            parameters: [
+                .query(
+                    "days", .integer(0...90),
+                    "Time during which both authorities are valid. Default: 7, or 0 while a node runs version 0.2.")
+            ],
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in
             try await node.rotateAuthority(days: try call.number("days", 0...90))

@@ -2,6 +2,7 @@
 import API
 import ArgumentParser
 import Consensus
+import Fields
 import Foundation
 import Founding
 import Glibc
@@ -179,6 +180,11 @@ extension ClusterCommand {
                 throw Complaint("--grace-days \(graceDays): use 0 to 90", ExitStatus.usage)
             }
             let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
+            if graceDays > 0, try await client.get("/v1/cluster")["format"] == nil {
+                throw Complaint(
+                    "this node runs version 0.2, which ends the old authority at once\n    upgrade it first, or pass --grace-days 0"
+                )
+            }
             try await client.call("POST", "/v1/cluster/authorities/rotate", query: [("days", "\(graceDays)")])
             let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
             try output.show(known) {
@@ -252,6 +258,9 @@ extension ClusterCommand {
                 try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
                 let request = KeyRequest(name: name, role: role, days: days)
                 let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
+                if days == nil, keys.contains(where: { $0.name == name && $0.expires != nil }) {
+                    note("warning: unlike the old key, this one never expires; --days limits it")
+                }
                 if let old {
                     note(
                         "warning: replaced key \(name) (\(old.role)): its old secret is refused from now on; --renew confirms that"

@@ -48,7 +48,7 @@ extension NodeResponder {
         for other in state.authorities.values where other.state != .active {
             // Certificates are dated back.
             let made = try Certificate(pem: other.certificate).notBefore
-            let isExposed = state.removed.values.contains { $0.at >= made + Founding.clockSkew }
+            let isExposed = days == 0 && state.removed.values.contains { $0.at >= made + Founding.clockSkew }
             if other.state == .trusted, await !isKeyKept(other) || isExposed {
                 // No reachable node has its key, so it can never sign; or a removed node may have it, so it must not.
                 try await submit([.deleteAuthority(other.fingerprint)])

@@ -42,7 +42,7 @@ struct NodeResponder: NodeInterface {
         let before = replica.state.format
         if before < Transaction.format {
             let names = replica.state.nodes
-            // Followers connect to each other only when they have something to send.
+            // Ask every node something first: followers connect only on demand, so idle ones would count as down.
             await withTaskGroup { group in
                 for id in names.keys where id != replica.id {
                     group.addTask { _ = try? await context.ask(id, .digests) }
