@@ -18,7 +18,9 @@ final class StreamPacer: @unchecked Sendable {  // confined to `loop`
     }
 
     private func schedule() {
-        loop.scheduleTask(in: Self.pause) { [self] in
+        loop.scheduleTask(in: Self.pause) { [self, count = waiting.count] in
+            // Queuing new writes may have filled the pause.
+            if waiting.count > count { return schedule() }
             let end = NIODeadline.now() + Self.turn
             while NIODeadline.now() < end, let write = waiting.popFirst() { write() }
             if !waiting.isEmpty { schedule() }
