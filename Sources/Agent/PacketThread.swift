@@ -32,7 +32,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         /// Flows of an earlier run: keep those that are still right, remove the others.
         case inherit([InheritedFlow])
         case report(Reply<[FlowReport]>)
-        /// Report whether a flow would be decided differently now.
+        /// Asks the thread whether an installed flow would be decided differently now.
         case check(FlowID, Reply<Bool>)
         case count(Reply<AgentCounters>)
         case rules(Reply<[RuleReport]>)

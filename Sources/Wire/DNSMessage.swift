@@ -49,7 +49,7 @@ package struct DNSQuery: Sendable, Equatable {
     package var labels: [[UInt8]]
     /// The type of record, such as ``RecordType/a``.
     package var type: UInt16
-    /// 1: the Internet.
+    /// DNS class of the question (QCLASS); 1 is IN.
     package var recordClass: UInt16
     /// Longest UDP answer that the client accepts, bytes; `nil`: the client didn't state it.
     package var size: UInt16?
