@@ -13,16 +13,8 @@ import tempfile
 import time
 import urllib.parse
 
+from checks import check, finish
 from cluster import Cluster, wait_for
-
-passed = 0
-
-
-def check(what, condition=True):
-    global passed
-    assert condition, what
-    passed += 1
-    print(f"ok      {what}", flush=True)
 
 
 def curl(c, *arguments):
@@ -234,7 +226,7 @@ try:
     wait_for(lambda: cluster.leader() == "n1", 20, "a leader")
     for part in (heads, queries, watching, bodies, large, encrypted, many, ending):
         part(cluster)
-    print(f"clients: {passed} passed")
+    finish()
 finally:
     cluster.stop()
     shutil.rmtree(directory, ignore_errors=True)
