@@ -29,6 +29,7 @@ import select, socket, sys, threading, time
 # UDP is echoed until "go"; then every known peer gets a word, and "again" does that once more.
 ports = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(40)]
 peers = []
+window = threading.Semaphore(2)     # The machine confirms each 32nd word.
 for number, s in enumerate(ports):
     s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
     s.bind(("203.0.113.80", 9000 + number))
@@ -47,6 +48,8 @@ def echo():
             if data == b"?":
                 peers.append((s, peer))
                 s.sendto(b"!", peer)
+            else:
+                window.release()
 threading.Thread(target=echo, daemon=True).start()
 print("ready", flush=True)
 for line in sys.stdin:
@@ -60,9 +63,9 @@ for line in sys.stdin:
         threading.Thread(target=beat, daemon=True).start()
     else:
         for number, (s, peer) in enumerate(list(peers)):
-            s.sendto(b"w", peer)
-            if number % 20 == 0:
-                time.sleep(0.001)
+            s.sendto(b"w" if number % 32 else b"W", peer)
+            if number % 32 == 0:
+                window.acquire(timeout=1)
         print("told", len(peers), flush=True)
 PY
 cat >"$work/vm.py" <<'PY'
@@ -93,23 +96,23 @@ def take(wait):
                 break
             n += 1
             if data == b"!": answered.add((fd, peer[1]))
-            elif data == b"w": told.add((fd, peer[1]))
+            elif data in (b"w", b"W"):
+                told.add((fd, peer[1]))
+                if data == b"W": s.sendto(b"+", peer)
             elif data[:1] == b"b": beats.append(time.time())
     return n
 wanted = [(s, 9000 + p) for p in range(40) for s in sockets][:count]
-for _ in range(20):
-    left = [(s, p) for s, p in wanted if (s.fileno(), p) not in answered]
-    if not left:
-        break
-    for number, (s, p) in enumerate(left):
+# At most 64 questions are on their way, so that no queue overflows however slow the hosts are.
+for _ in range(3):
+    sent = len(answered)
+    for s, p in [(s, p) for s, p in wanted if (s.fileno(), p) not in answered]:
         s.sendto(b"?", ("203.0.113.80", p))
-        if number % 16 == 0:
-            take(0)
-        if number % 256 == 0:
-            time.sleep(0.005)
-    end = time.time() + 0.5
-    while time.time() < end:
-        take(0.05)
+        sent += 1
+        while sent - len(answered) >= 64:
+            if not take(1):
+                sent = len(answered)
+    while len(answered) < count and take(1):
+        pass
 print("open", len(answered), flush=True)
 poll.register(sys.stdin, select.EPOLLIN)
 by[0] = None
@@ -186,7 +189,7 @@ all_heard() {
 # A word to each of them. Datagrams may be lost on the way, so that there are three.
 for round in 1 2 3; do
     : >"$work/far"; echo go >&3
-    says "$work/far" "^told" || fail "the far machine told nothing"
+    says "$work/far" "^told" 120 || fail "the far machine told nothing"
     eventually 4 all_heard && break
 done
 echo "$before connections of h1, $after after its death: served $took ms after it was started again; $told of $connections heard what they were told, $round times"
@@ -195,7 +198,7 @@ cp "$work/vm" "$work/out"
 [ "$took" -le "$serves" ] || fail "not served again within $serves ms"
 
 # One node after the other, while connections are busy.
-at acme/web/vm python3 "$work/talk.py" 100 25 >"$work/talk" 2>&1 &
+at acme/web/vm python3 "$work/talk.py" 100 14 >"$work/talk" 2>&1 &
 talk=$!
 says "$work/talk" talking 20 || { cp "$work/talk" "$work/out"; fail "connections under load"; }
 for host in h1 h2 h3; do

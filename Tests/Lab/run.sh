@@ -99,7 +99,6 @@ quiet_labs() {
     quiet script "other programs on the same host" others.sh
     quiet script "copies for analyzers" mirrors.sh
     quiet script "records of flows" records.sh
-    quiet script "a storm of questions for addresses" storm.sh
     quiet script "an address that two machines stand for" failover.sh
     quiet script "hosts in two parts that meet again" partition.sh
     quiet script "uplinks of hosts with machines of their own, both families" near.sh
@@ -130,6 +129,7 @@ timed_labs() {
 }
 
 loud_labs() {
+    script "a storm of questions for addresses" storm.sh
     script "floods of one tenant, and a group of thousands that changes" flood.sh
     script "what machines are promised on the way to other hosts" promises.sh
     script "limits of what machines send and get" qos.sh
