@@ -97,6 +97,8 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         room("Manifest", ["Wire", "Fields", "Topology", .product(name: "Yams", package: "Yams")], small),
+        // ... and which ports and addresses machines get when they start.
+        room("Machines", ["Wire", "Fields", "Topology"], small),
 
         // Floor 4: what happens to a packet; what packets left behind, on all hosts.
         room(
@@ -106,6 +108,9 @@ let package = Package(
                 .product(name: "HashTreeCollections", package: "swift-collections"),
             ]),
         room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
+
+        // ... and what OpenStack's resources mean.
+        room("Neutron", ["Wire", "Fields", "Topology", "Machines"], small),
 
         // Floor 5: the forwarding engine.
         room(
@@ -138,7 +143,7 @@ let package = Package(
             "API",
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
-                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink",
+                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -151,12 +156,15 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ], small),
 
+        // ... and how container runtimes and hypervisors connect their machines.
+        room("Runtimes", ["Wire", "Fields", "Topology", "Machines", "Store", "API", "Linux", "Netlink"], small),
+
         // Floor 8: one node.
         room(
             "Node",
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
-                "Datapath", "Manifest",
+                "Datapath", "Manifest", "Machines", "Runtimes",
                 "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
             ], small),
@@ -175,6 +183,7 @@ let package = Package(
             "Command",
             [
                 "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "API", "Founding", "Lab",
+                "Machines",
                 "Gateway", "Linux", "Netlink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ], small),
@@ -183,7 +192,7 @@ let package = Package(
         .executableTarget(
             name: "selvage",
             dependencies: [
-                "Command", "Node", "Founding", "Manifest", "Gateway", "Linux",
+                "Command", "Node", "Runtimes", "Founding", "Manifest", "Gateway", "Linux",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             swiftSettings: small, linkerSettings: alone),

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Machines
 import Store
 import Topology
 
@@ -25,6 +26,11 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
     }
 
     package var description: String { detail }
+
+    /// Reasons and remedies on one line, for protocols that have only a message.
+    package var message: String {
+        problems.isEmpty ? detail : problems.map { "\($0.object): \($0.reason); \($0.remedy)" }.joined(separator: ". ")
+    }
 
     static func badRequest(_ detail: String) -> APIError {
         .init(400, "bad-request", "The request can't be read", detail)
@@ -53,6 +59,11 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
     package init(_ error: any Error) {
         switch error {
         case let error as APIError: self = error
+        case let error as MachineError:
+            let failure: Outcome.Failure =
+                error.kind == .invalid ? .invalid : error.kind == .notFound ? .notFound : .refused
+            self.init(failure, [error.problem])
+            type = error.kind.rawValue
         case let error as StoreRefusal:
             switch error {
             case .noQuorum: self.init(503, "no-quorum", "The cluster can't agree", error.description)

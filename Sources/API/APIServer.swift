@@ -30,9 +30,12 @@ package final class APIServer: Sendable {
     /// Starts both servers. Returns when they accept connections.
     package func start(socket: String, host: String, port: Int) async throws {
         let endpoints = APIServer.endpoints(of: node)
-        let local = APIResponder(endpoints) { _, _ in Caller(name: "the local operator", role: .operator) }
+        let local = APIResponder(endpoints, ForeignEndpoints(node: node, isLocal: true)) { _, _ in
+            Caller(name: "the local operator", role: .operator)
+        }
         try await serve(at: .socket(socket), local)
-        let remote = APIResponder(endpoints) { [self] headers, certificate throws(APIError) in
+        let remote = APIResponder(endpoints, ForeignEndpoints(node: node, isLocal: false)) {
+            [self] headers, certificate throws(APIError) in
             if let certificate, let client = ClientIdentity(certificate) {
                 clients.withLock { $0[client.name] = certificate }
             }
@@ -59,7 +62,10 @@ package final class APIServer: Sendable {
     private static func identify(
         _ headers: HTTPHeaders, _ certificate: Certificate?, _ state: ClusterState
     ) throws(APIError) -> Caller {
-        if let header = headers.first(name: "authorization") {
+        // OpenStack's clients have a field of their own.
+        if let header = headers.first(name: "authorization")
+            ?? headers.first(name: "x-auth-token").map({ "Bearer \($0)" })
+        {
             let parts = header.split(separator: " ")
             guard parts.count == 2, parts[0].lowercased() == "bearer",
                 let caller = AccessKeys.caller(String(parts[1]), state)

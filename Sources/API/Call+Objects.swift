@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Machines
 import Manifest
 import Store
 import Topology
@@ -20,7 +21,7 @@ extension Call {
     func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
         try mayWrite(key.tenant)
         var object = try reading {
-            TopologyObject(key, from: value, $0, in: topology, besides: ["name", "created", "revision"])
+            TopologyObject(key, from: value, $0, in: topology, besides: key.kind.ignoredKeys)
         }
         let old = topology[key]
         object.keepSecrets(of: old)
@@ -37,8 +38,12 @@ extension Call {
                 key.label, "\(secret) is hidden, as in the export of a tenant or viewer",
                 "write the real one, or export as an operator")
         }
+        // The addresses of a leg become routes of its host.
+        let isLeg = caller.tenant != nil && topology[key]?.as(Port.self)?.owner == HostLeg.owner
         guard caller.tenant != nil,
-            let change = object == nil ? topology[key]?.enforcedField : object?.reservedChange(from: topology[key])
+            let change = isLeg
+                ? "the host's attachment"
+                : object == nil ? topology[key]?.enforcedField : object?.reservedChange(from: topology[key])
         else { return }
         throw .init(
             403, "forbidden", "Permission denied",
@@ -58,10 +63,13 @@ extension Caller {
     var tenant: String? { if case .tenant(let name)? = role { name } else { nil } }
     var seesSecrets: Bool { role == .operator }
 
-    /// An object as this caller sees it.
-    func json(_ object: TopologyObject, _ version: ClusterState.Version?) -> Value {
+    /// An object as this caller sees it; with a topology, also the fields that follow from other objects.
+    func json(_ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology? = nil) -> Value {
         var members = object.value(Style(.api, hidesSecrets: !seesSecrets)).members
         members.append(.init("name", .string(object.key.name)))
+        if let bridge = object.as(Bridge.self), let topology {
+            members.append(.init("mtu", .integer(topology.mtu(of: bridge))))
+        }
         if let version {
             members += [
                 .init("created", .integer(Int(version.created))), .init("revision", .integer(Int(version.modified))),

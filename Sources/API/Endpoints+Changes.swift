@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import FoundationEssentials
+import Machines
 import Manifest
 import NIOCore
 import Store
@@ -172,6 +173,7 @@ struct ChangeEndpoints {
         var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
             "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
         }
+        notes += manifest.topology.warnings(of: tenants)
         if manifest.lab != nil {
             notes.append("the lab part is for selvage lab: its hosts and machines are ignored here")
         }

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Machines
 import Store
 import Topology
+import Wire
 
 /// The result of a change.
 package struct ChangeAnswer: Codable, Sendable {
@@ -16,6 +18,11 @@ extension ObjectKind {
     var path: String { "/v1/\(plural)" + naming.parts.map { "/{\($0)}" }.joined() }
     var parameters: [Endpoint.Parameter] {
         naming.parts.map { .path($0, $0 == "name" ? "The \(words)'s own name." : "The \($0).") }
+    }
+
+    /// Keys of answers that aren't fields. Clients send them back.
+    var ignoredKeys: [String] {
+        self == Bridge.kind ? ["name", "created", "revision", "mtu"] : ["name", "created", "revision"]
     }
 
     var readParameters: [Endpoint.Parameter] {
@@ -103,7 +110,8 @@ struct ObjectEndpoints {
                 : state.topology.keys(of: kind, tenant: tenant, device: device, host: call.query["host"])
             let (page, hasMore) = Topology.page(of: keys, after: call.query["after"] ?? "", limit: limit)
             let items = page.map {
-                call.caller.json(state.topology[$0] ?? TopologyObject(kind.type.init($0)), state.version(of: $0))
+                call.caller.json(
+                    state.topology[$0] ?? TopologyObject(kind.type.init($0)), state.version(of: $0), in: state.topology)
             }
             var answer: Value = ["revision": .integer(Int(state.topology.revision)), "items": .array(items)]
             if hasMore { answer["next"] = page.last.map { .string($0.name) } }
@@ -145,7 +153,7 @@ struct ObjectEndpoints {
             headers.append(("Selvage-Lagging", wait.lagging.joined(separator: ",")))
             headers.append(("Selvage-Unreachable", wait.unreachable.joined(separator: ",")))
         }
-        return .json(caller.json(object, version), status: status, headers: headers)
+        return .json(caller.json(object, version, in: state.topology), status: status, headers: headers)
     }
 
     // MARK: - Changing
@@ -154,7 +162,13 @@ struct ObjectEndpoints {
         Endpoint(
             method: .post, path: "/v1/\(kind.plural)", id: "create-\(kind.name)", tag: kind.plural,
             summary: "Create a \(kind.name).", access: .known,
-            parameters: [.wait, .waitSeconds],
+            parameters: [.wait, .waitSeconds]
+                + (kind == Port.kind
+                    ? [
+                        .query(
+                            "assign", .boolean,
+                            "Add a free address of each family that the bridge has and the port lacks.")
+                    ] : []),
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [.init(status: 201, text: "Created.", schema: Schemas.object(kind))],
             problems: [409, 422, 503], effort: .brief
@@ -166,8 +180,28 @@ struct ObjectEndpoints {
                     "set name: \(kind.naming.parts.joined(separator: "/"))"
                 )
             }
+            if try call.flag("assign") { return try await Task { try await createWithAddresses(key, call) }.value }
             return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], 201, node)
         }
+    }
+
+    /// Walks the bridge's ports, so it must not run on the event loop.
+    private func createWithAddresses(_ key: ObjectKey, _ call: Call) async throws -> Reply {
+        try await node.replica.edit { edit in
+            guard var port = try call.object(key, from: call.json, edit.base).as(Port.self), edit.base[key] == nil
+            else {
+                throw APIError(.conflict, [Problem(key.name, "exists already", remedy: "choose another name")])
+            }
+            guard let bridge = edit.base.bridges[key.path] else {
+                throw APIError.invalid(key.name, "\(key.path) is no bridge", "create the bridge first")
+            }
+            port.addresses = try AddressPool(of: bridge, in: edit.base).addresses(
+                for: key.ownName, wanted: port.addresses.map(\.address))
+            edit.put(port)
+        }
+        let state = node.replica.state
+        return try Self.reply(
+            key, state, 201, try await Self.wait(call, state.topology.revision, node), caller: call.caller)
     }
 
     private func replace(_ kind: ObjectKind) -> Endpoint {
@@ -207,7 +241,7 @@ struct ObjectEndpoints {
             _ = try call.reading {
                 $0.members(
                     call.json, key.label,
-                    known: kind.type.keys.properties.map(\.name) + ["name", "created", "revision"])
+                    known: kind.type.keys.properties.map(\.name) + kind.ignoredKeys)
             }
             var attempts = 16
             while true {
@@ -245,6 +279,14 @@ struct ObjectEndpoints {
         let object = try call.object(key, from: call.json, node.replica.state.topology)
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
+            // Of two ports with one interface the log blames the later by name, which may be the one that has it.
+            if error.status == 422, call.caller.tenant == nil, let place = object.as(Port.self)?.binding,
+                let holder = node.replica.state.topology.port(at: place), holder.key != key
+            {
+                throw APIError.invalid(
+                    key.name, "interface \(place.interface) on host \(place.host) is already bound to \(holder.path)",
+                    "an interface belongs to one port: selvage unbind \(holder.path) frees it")
+            }
             // Only `If-Match` counts as a precondition; an object that already exists is a conflict.
             if error.type == "conflict", call.ifMatch != nil {
                 throw APIError(412, error.type, error.title, error.detail, problems: error.problems)

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Store
+import Topology
 
 /// The operations of a node that the HTTP API uses.
 package protocol NodeInterface: Sendable {
@@ -13,6 +15,15 @@ package protocol NodeInterface: Sendable {
     func clusterStatus() async throws -> ClusterAnswer
     /// Waits until every node that the leader can reach has applied a revision, including its flows.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
+
+    /// Whether an interface of this host leads to a machine.
+    func isPresent(_ interface: String) -> Bool
+    /// Makes the host's own legs and published ports match the topology. Throws if that fails for this bridge.
+    func updateLeg(in bridge: DevicePath) async throws
+    /// The reason why a port that belongs on this host isn't bound.
+    func problem(of port: PortPath) async -> String?
+    /// Answers a call of Docker's plugin protocol; `nil` for an unknown one.
+    func answerDocker(_ call: String, _ body: Value) async -> Value?
 
     func makeToken(_ request: TokenRequest) async throws -> TokenAnswer
     func join(_ request: JoinRequest) async throws -> JoinAnswer

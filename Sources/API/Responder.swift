@@ -14,12 +14,15 @@ struct APIResponder: Sendable {
     static let openBodyLimit = 64 << 10
 
     private let routes: RouteTree
+    private let foreign: ForeignEndpoints
     private let identify: @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
 
     init(
-        _ endpoints: [Endpoint], identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
+        _ endpoints: [Endpoint], _ foreign: ForeignEndpoints,
+        identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
     ) {
         routes = RouteTree(endpoints)
+        self.foreign = foreign
         self.identify = identify
     }
 
@@ -29,12 +32,13 @@ struct APIResponder: Sendable {
     func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
         let (candidates, names) = routes.find(target.path)
-        guard !candidates.isEmpty else {
+        let other = candidates.isEmpty ? foreign.endpoint(for: head, target) : nil
+        guard !candidates.isEmpty || other != nil else {
             throw APIError(404, "not-found", "Not found", "\(target.path): no such path")
         }
         // HEAD is served wherever GET is (RFC 9110 section 9.1).
         let method = head.method == .HEAD ? "GET" : head.method.rawValue
-        guard let endpoint = candidates.first(where: { $0.method.rawValue == method }) else {
+        guard let endpoint = other ?? candidates.first(where: { $0.method.rawValue == method }) else {
             let allowed = candidates.map(\.method.rawValue).sorted().joined(separator: ", ")
             var error = APIError(
                 405, "method", "Method not allowed", "\(head.method) \(target.path): use \(allowed)")
@@ -63,7 +67,9 @@ struct APIResponder: Sendable {
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
         let (identify, headers) = (identify, head.headers)
         call.isStillKnown = { (try? identify(headers, certificate))?.role == caller.role }
-        if !call.query.isEmpty, let problem = endpoint.problem(in: call.query) { throw APIError.badRequest(problem) }
+        if !call.query.isEmpty, other == nil, let problem = endpoint.problem(in: call.query) {
+            throw APIError.badRequest(problem)
+        }
         return AcceptedRequest(endpoint: endpoint, call: call, type: head.headers.first(name: "content-type"))
     }
 

@@ -14,7 +14,9 @@ enum Schemas {
             Property("created", revision, "The revision that created it. Ignored in requests."),
             Property("revision", revision, "The revision that changed it last. Ignored in requests: use If-Match."),
         ]
-        return .named(kind.title, kind.type.keys.properties + common)
+        let derived =
+            kind == Bridge.kind ? [Property("mtu", .integer(), "The MTU for its machines. Ignored in requests.")] : []
+        return .named(kind.title, kind.type.keys.properties + common + derived)
     }
 
     static func page(_ kind: ObjectKind) -> Schema {

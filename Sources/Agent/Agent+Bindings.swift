@@ -11,7 +11,8 @@ extension Agent {
     /// Ports that are bound, should be, or failed to be.
     func allBindings(_ control: borrowing Control) -> Set<PortPath> {
         Set(control.topology.ports.bound(to: host).values.flatMap(\.self)).union(control.numbers.keys).union(
-            control.problems.keys)
+            control.problems.keys
+        ).union(control.topology.ports.moving)
     }
 
     /// Binds and unbinds ports to match the topology and the host's interfaces. Returns the ports that changed.
@@ -31,9 +32,8 @@ extension Agent {
         let paths = concerned.union(control.lingering.keys)
         var wanted: [PortPath: String] = [:]
         for path in paths {
-            if case .exterior(host, let interface)? = control.topology.ports[path]?.attachment {
-                wanted[path] = interface
-            }
+            // The interface that a machine is about to move to is opened too, so that its first frame passes.
+            wanted[path] = control.topology.ports[path]?.interface(on: host)
         }
         var changed: [PortPath] = []
         let now = monotonicNanoseconds()

@@ -47,6 +47,8 @@ package final class Epoch: Sendable {
     let recorder: FlowRecorder?
     /// Receives notes about machines of this host.
     let machines: MachineNotes?
+    /// Ports of other hosts that move here with their first frame.
+    let awaited: [PortIndex]
     private let peers: [HostIndex: PeerID]
     private let peersByName: [String: PeerID]
 
@@ -62,6 +64,8 @@ package final class Epoch: Sendable {
         self.replication = replication
         self.recorder = recorder
         self.machines = machines
+        let ports = fabric.topology.ports
+        awaited = ports.moving.compactMap { ports[$0]?.next?.host == fabric.localHost ? fabric.port($0) : nil }
         self.peersByName = peersByName
         self.bound = bound
         self.avoided = avoided

@@ -41,6 +41,7 @@ package final class MachineNotes: Sendable {
         /// Time when a port's MAC was last taken, monotonic nanoseconds.
         var taken: [PortPath: UInt64] = [:]
         var spoofedSources: [PortPath: SpoofedSource] = [:]
+        var arrivals: Set<PortPath> = []
 
         func isDue(_ port: PortPath, _ now: UInt64) -> Bool {
             taken[port].map { now >= $0 &+ MachineNotes.interval } ?? true
@@ -77,6 +78,12 @@ package final class MachineNotes: Sendable {
             return due
         }
     }
+
+    /// Notes a frame at a port's `next` interface.
+    func noteArrival(at port: PortPath) { if notes.withLock({ $0.arrivals.insert(port).inserted }) { onNews() } }
+
+    /// Takes the ports whose machines have arrived on this host.
+    package func takeArrivals() -> Set<PortPath> { notes.withLock { exchange(&$0.arrivals, with: []) } }
 
     /// Whether MACs wait for ``take(now:)``.
     package var hasNews: Bool { notes.withLock { !$0.news.isEmpty } }

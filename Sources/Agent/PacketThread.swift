@@ -149,6 +149,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
                 epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
             }
+            if epoch.awaited.contains(port) { epoch.machines?.noteArrival(at: epoch.fabric.path(port)) }
             decide(packet, at: port, .first, thread)
         case .tunnel(let encapsulation):
             if packet.key.tunnelID == UInt64(TunnelKeys.probe) {

@@ -58,13 +58,21 @@ struct BindCommand: ReportingCommand {
     @Argument(help: "The port, as tenant/device/port.") var port: String
     @Argument(help: "The host.") var host: String
     @Argument(help: "The interface there.") var interface: String
+    @Flag(help: "If the port is bound on another host, move it only when the machine sends its first frame here.")
+    var onFirstFrame = false
 
     func perform() async throws {
-        let answer = try await Binding.change(port, client, waiting.query) {
-            ($0["host"], $0["interface"]) = (.string(host), .string(interface))
+        var waits = false
+        let answer = try await Binding.change(port, client, waiting.query) { resource in
+            let place: Value = ["host": .string(host), "interface": .string(interface)]
+            waits = onFirstFrame && resource["host"]?.text ?? host != host
+            resource = resource.merging(waits ? ["next": place] : place).merging(["keep": .null])
+            if !waits { resource["next"] = nil }
         }
         try output.show(answer) {
-            print("\(port) is bound to \(interface) of \(host), revision \(answer.revision)")
+            print(
+                "\(port) \(waits ? "waits for its machine at" : "is bound to") \(interface) of \(host), revision \(answer.revision)"
+            )
         }
         try waiting.report(answer.wait)
         if answer.wait != nil { await Binding.noteProblem(of: port, on: host, client) }
@@ -86,7 +94,11 @@ struct UnbindCommand: ReportingCommand {
         var isElsewhere = false
         let answer = try await Binding.change(port, client, waiting.query) { resource in
             isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
-            if !isElsewhere { (resource["host"], resource["interface"]) = (nil, nil) }
+            // A machine that has left the host goes on where it is awaited.
+            let next = from == nil ? nil : resource["next"]
+            if !isElsewhere { (resource["host"], resource["interface"]) = (next?["host"], next?["interface"]) }
+            if !isElsewhere || next?["host"]?.text == from { resource["next"] = nil }
+            isElsewhere = resource["host"] != nil || isElsewhere
         }
         try output.show(answer) {
             print(
@@ -127,6 +139,7 @@ struct MigrateCommand: ReportingCommand {
                     "\(port) is bound to no host: selvage bind \(port) \(host) INTERFACE binds it")
             }
             old = from
+            if from != host { resource = resource.merging(["keep": .null, "next": .null, "published": .null]) }
             (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))
         }
         try output.show(answer) {

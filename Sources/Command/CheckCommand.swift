@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Fields
+import Machines
 import Manifest
+import Topology
 
 /// `selvage check`.
 struct CheckCommand: ReportingCommand {
@@ -23,7 +25,11 @@ struct CheckCommand: ReportingCommand {
         var errors: [ManifestError] = []
         for file in files {
             do throws(ManifestError) {
-                _ = try ManifestReader.read(try ManifestFile.text(at: file), file: file, assumesCluster: true)
+                var manifest = try ManifestReader.read(
+                    try ManifestFile.text(at: file), file: file, assumesCluster: true)
+                // Only the cluster knows its tunnels.
+                manifest.topology.zones = [:]
+                for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
                 if output.isTable { print("\(file): no mistakes") }
             } catch { errors.append(error) }
         }

@@ -19,6 +19,7 @@ extension ClusterCommand {
 
         struct Save: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "save", abstract: "Save a snapshot to a file.")
+            @OptionGroup var output: OutputOptions
             @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "The file.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
@@ -29,7 +30,11 @@ extension ClusterCommand {
                 // Check that the snapshot can be read before it replaces the file.
                 let (_, summary) = try SnapshotFile.decode(answer.body)
                 try Files.replace(file, answer.body)
-                print("\(file): revision \(summary.revision), \(summary.rows) rows, \(summary.size) bytes")
+                try output.show([
+                    "revision": Int(summary.revision), "rows": Int(summary.rows), "size": Int(summary.size),
+                ]) {
+                    print("\(file): revision \(summary.revision), \(summary.rows) rows, \(summary.size) bytes")
+                }
             }
         }
 
@@ -63,6 +68,7 @@ extension ClusterCommand {
                     The new cluster has a new id and a new certificate authority, so nodes of the old one are refused. It keeps \
                     the virtual network and the API keys. Let the other nodes join again.
                     """)
+            @OptionGroup var output: OutputOptions
             @Argument(help: "The file.") var file: String
             @OptionGroup var node: NodeOptions
             @Option(help: "Name of the cluster. Default: its old name.") var cluster: String?
@@ -71,11 +77,13 @@ extension ClusterCommand {
                 try node.checkAddresses(mayComeLater: true)
                 let done = try Founding.restore(
                     file, node.node, cluster: cluster, in: NodeDirectory(node.data))
-                print(
-                    """
-                    Cluster \(done.cluster) has the topology of revision \(done.revision); its first node is \(node.name).
-                    Start it:             \(ClusterCommand.start(node.data))
-                    """)
+                try output.show(["cluster": done.cluster, "node": node.name]) {
+                    print(
+                        """
+                        Cluster \(done.cluster) has the topology of revision \(done.revision); its first node is \(node.name).
+                        Start it:             \(ClusterCommand.start(node.data))
+                        """)
+                }
             }
         }
     }
@@ -90,6 +98,7 @@ extension ClusterCommand {
                 that hadn't reached it are lost. All other nodes must be wiped and join again. Choose the survivor with the \
                 longest log: selvage cluster status shows it on each.
                 """)
+        @OptionGroup var output: OutputOptions
         @Option(help: "Directory of the node.") var data = NodeDirectory.standard
         @Option(help: "The cluster's id, as shown by selvage cluster status. Confirms the recovery.") var cluster:
             String?
@@ -121,14 +130,16 @@ extension ClusterCommand {
                 throw ExitCode(ExitStatus.failed)
             }
             let done = try Founding.recover(directory)
-            print(
-                """
-                \(identity.name) is the only node of the new cluster \(done.cluster).
-                Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
-                Lost: changes that the other nodes committed and \(identity.name) hadn't received.
-                Start it:             \(ClusterCommand.start(data))
-                Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
-                """)
+            try output.show(["cluster": done.cluster, "node": identity.name]) {
+                print(
+                    """
+                    \(identity.name) is the only node of the new cluster \(done.cluster).
+                    Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
+                    Lost: changes that the other nodes committed and \(identity.name) hadn't received.
+                    Start it:             \(ClusterCommand.start(data))
+                    Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
+                    """)
+            }
         }
     }
 
@@ -272,11 +283,13 @@ extension ClusterCommand {
 
         struct Delete: ReportingCommand {
             static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a key.")
+            @OptionGroup var output: OutputOptions
             @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "Its name.") var name: String
 
             func perform() async throws {
                 try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")
+                try output.show(["deleted": name]) {}
             }
         }
     }

@@ -88,6 +88,7 @@ extension ClusterCommand {
         static let configuration = CommandConfiguration(
             commandName: "init", abstract: "Create a cluster with its certificate authority and its first node.",
             discussion: "Run it once, on one host; then start the node: selvage node.")
+        @OptionGroup var output: OutputOptions
         @OptionGroup var node: NodeOptions
         @Option(help: "Name of the cluster.") var cluster = "selvage"
         @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
@@ -99,12 +100,14 @@ extension ClusterCommand {
             try node.checkAddresses(mayComeLater: true)
             let id = try Founding.found(
                 node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds)
-            print(
-                """
-                Cluster \(cluster) (\(id)) has its first node, \(node.name).
-                Start it:             \(ClusterCommand.start(node.data))
-                Let others join:      selvage cluster token
-                """)
+            try output.show(["cluster": cluster, "id": id, "node": node.name]) {
+                print(
+                    """
+                    Cluster \(cluster) (\(id)) has its first node, \(node.name).
+                    Start it:             \(ClusterCommand.start(node.data))
+                    Let others join:      selvage cluster token
+                    """)
+            }
         }
     }
 
@@ -147,6 +150,7 @@ extension ClusterCommand {
             discussion:
                 "Afterwards start the node: selvage node. A join that was cut off can be tried again with the same token."
         )
+        @OptionGroup var output: OutputOptions
         @Argument(help: "The output of selvage cluster token.") var token: String
         @OptionGroup var node: NodeOptions
         @Option(
@@ -161,11 +165,13 @@ extension ClusterCommand {
             }
             if NodeDirectory(node.data).underlayFile(underlay) == nil { try node.checkAddresses(mayComeLater: false) }
             let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
-            print(
-                """
-                \(node.name) joined cluster \(cluster) and becomes a \(role).
-                Start it:             \(ClusterCommand.start(node.data))
-                """)
+            try output.show(["cluster": cluster, "node": node.name, "role": "\(role)"]) {
+                print(
+                    """
+                    \(node.name) joined cluster \(cluster) and becomes a \(role).
+                    Start it:             \(ClusterCommand.start(node.data))
+                    """)
+            }
         }
 
         /// Starts the underlay's routing daemon first, if the host is reached by routing: the other nodes are unreachable
@@ -180,7 +186,7 @@ extension ClusterCommand {
             let plan = try ManifestReader.readUnderlay(text, file: file)
             try directory.create()
             do {
-                let daemon = try UnderlayDaemon(plan, directory: directory.underlay) { print($0) }
+                let daemon = try UnderlayDaemon(plan, directory: directory.underlay) { note($0) }
                 defer { daemon.close() }
                 let value = try await body(daemon)
                 if underlay != nil { try directory.keepUnderlay(text) }

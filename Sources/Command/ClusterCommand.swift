@@ -79,40 +79,49 @@ struct ClusterCommand: AsyncParsableCommand {
     }
 
     /// Changes a node's role, and waits up to 10 seconds for it to take effect.
-    static func setRole(_ name: String, _ role: String, _ force: Bool, _ client: ClientOptions) async throws {
+    static func setRole(_ name: String, _ role: String, _ force: Bool, _ client: ClientOptions, _ output: OutputOptions)
+        async throws
+    {
         try await client.call(
             "PUT", "/v1/cluster/nodes/\(percentEncoded(name))/role/\(role)",
             query: force ? [("force", "true")] : [])
         // The change takes effect when the node's log has caught up, usually at once.
         let deadline = ContinuousClock.now + .seconds(10)
-        while ContinuousClock.now < deadline {
+        while true {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-            if cluster.nodes.first(where: { $0.name == name })?.role == role {
-                return print("\(name) is a \(role)")
+            let node = try cluster.nodes.first { $0.id == name } ?? cluster.node(named: name)
+            if node.role == role || ContinuousClock.now > deadline {
+                return try output.show(node) {
+                    print(
+                        node.role == role
+                            ? "\(name) is a \(role)"
+                            : "\(name) becomes a \(role) as soon as it has caught up; selvage cluster list shows when")
+                }
             }
             try await Task.sleep(for: .milliseconds(100))
         }
-        print("\(name) becomes a \(role) as soon as it has caught up; selvage cluster list shows when")
     }
 
     struct Promote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.")
+        @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the node doesn't answer.") var force = false
 
-        func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client) }
+        func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client, output) }
     }
 
     struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.")
+        @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
 
-        func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client) }
+        func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client, output) }
     }
 
     struct Remove: ReportingCommand {
@@ -122,6 +131,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 A voter may have held the key of the cluster's certificate authority. If you no longer trust the node, replace the \
                 authority: selvage cluster certs --rotate --grace-days 0.
                 """)
+        @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
@@ -137,20 +147,25 @@ struct ClusterCommand: AsyncParsableCommand {
             try confirm("Remove \(node) permanently?", yes)
             try await client.call(
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
-            print("\(node) was removed; wipe its directory before it joins again")
+            try output.show(["removed": node]) {
+                print("\(node) was removed; wipe its directory before it joins again")
+            }
         }
     }
 
     struct Transfer: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "transfer", abstract: "Transfer leadership to another voter.")
+        @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The new leader. Default: the voter with the most recent log.") var node: String?
 
         func perform() async throws {
             let answer: [String: String] = try await client.value(
                 "POST", "/v1/cluster/transfer", query: node.map { [("to", $0)] } ?? [])
-            print("\(answer["leader"] ?? "?") leads")
+            try output.show(answer) {
+                print("\(answer["leader"] ?? "?") leads")
+            }
         }
     }
 
@@ -161,6 +176,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 Replace the program and restart the node on one host after the other. Until you run this command, each node can \
                 go back to the previous version. Afterwards none can.
                 """)
+        @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
         @Flag(help: "Proceed even if some nodes don't answer.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
@@ -169,10 +185,12 @@ struct ClusterCommand: AsyncParsableCommand {
             try confirm("Finish the upgrade? No node can go back to the previous version.", yes)
             let answer: UpgradeAnswer = try await client.value(
                 "POST", "/v1/cluster/upgrade", query: force ? [("force", "true")] : [])
-            print(
-                answer.wasFinished
-                    ? "nothing to do: the cluster is at version \(answer.version) already"
-                    : "the cluster is at version \(answer.version) now")
+            try output.show(answer) {
+                print(
+                    answer.wasFinished
+                        ? "nothing to do: the cluster is at version \(answer.version) already"
+                        : "the cluster is at version \(answer.version) now")
+            }
         }
     }
 }

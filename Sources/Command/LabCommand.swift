@@ -45,14 +45,14 @@ struct LabCommand: AsyncParsableCommand {
     struct Up: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "up", abstract: "Start a lab, check what its manifest expects, and leave it running.")
-        @Argument(help: "A manifest with a lab part.") var file: String
+        @Argument(help: "A manifest with a lab part. Default: a built-in example.") var file: String?
         @Option(name: .customLong("lab"), help: "Name of the lab. Default: the file's name.") var name: String?
         @Flag(help: "Start only; do not check.") var noCheck = false
         @Flag(help: "Stay, and end the lab on Ctrl-C.") var attach = false
 
         mutating func run() throws {
             if attach { try Signals.startCatching() }
-            let lab = try Lab.up(file: file, name: name ?? LabCommand.defaultName(file))
+            let lab = try Lab.up(file: file, name: name ?? file.map(LabCommand.defaultName) ?? "example")
             var isRight = true
             do {
                 if case .status(let status) = try lab.ask(.status) { LabPrinter.headline(status) }

@@ -21,6 +21,8 @@ package struct FabricTables: Sendable {
     var routerPaths: [DevicePath] = []
     var hosts: [HostRecord] = []
     var hostNames: [String] = []
+    /// See `Topology.overlayMTU(at:)`.
+    private var overlayMTU = 1500
     /// Bitmaps of the VLANs that trunks allow, 64 words for each trunk.
     var trunkSets: [UInt64] = []
     var routing = RoutingTable()
@@ -119,6 +121,7 @@ package struct FabricTables: Sendable {
 
     private mutating func addHosts(_ topology: Topology) {
         hostNames = topology.hosts.keys.sorted()
+        overlayMTU = topology.overlayMTU(at: localHost) ?? 1500
         for (index, name) in hostNames.enumerated() {
             indexOfHost[name] = Int32(index)
             let tunnels = name == localHost ? [] : topology.tunnels(from: localHost, to: name)
@@ -339,6 +342,8 @@ package struct FabricTables: Sendable {
     private mutating func fillResponders(_ index: Int32, _ bridge: Bridge) {
         var routers: [DHCPProgram.RouterPort] = []
         var mtus: [Int32] = hosts.filter(\.isReachable).map(\.mtu)
+        // A lease outlives the time in which this host is alone.
+        if mtus.isEmpty { mtus = [Int32(overlayMTU)] }
         for place in portsOfBridge[Int(index)] {
             let port = ports[Int(place)]
             if port.mtu > 0 { mtus.append(port.mtu) }

@@ -37,8 +37,9 @@ package struct Lab: Sendable {
     }
 
     /// Starts a lab and returns when it is ready.
-    package static func up(file: String, name: String) throws -> Lab {
-        let text = try ManifestFile.text(at: file)
+    package static func up(file: String?, name: String) throws -> Lab {
+        let text = try file.map { try ManifestFile.text(at: $0) } ?? example
+        let file = file ?? "example.yaml"
         let manifest = try ManifestReader.read(text, file: file)
         guard manifest.lab != nil else {
             throw LabError(

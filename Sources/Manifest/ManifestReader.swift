@@ -97,6 +97,10 @@ package struct ManifestReader {
         refuseEmpty(value, tenant, tenant, losing: endangered.keys.count { $0.tenant == tenant })
         for member in yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames)) {
             guard let kind = kinds.first(where: { $0.section == member.key }) else { continue }
+            if tenant == NeutronResource.tenant {
+                return yaml.mistake(
+                    member.name, tenant, "belongs to Neutron's API", "use OpenStack's clients, or another tenant")
+            }
             refuseEmpty(member.value, tenant, member.key, losing: endangered.keys(of: kind, tenant: tenant).count)
             readSection(kind, member.value, within: tenant)
         }
@@ -195,7 +199,9 @@ package struct ManifestReader {
 extension ObjectKind {
     /// The kinds that have a section at the top of a manifest, in a tenant or in a device. Devices come last.
     static func sections(_ naming: Naming) -> [ObjectKind] {
-        let kinds = all.filter { $0.naming == naming && $0.layout != .inTenant }.sorted { $0.rank < $1.rank }
+        let kinds = all.filter { $0.naming == naming && ![.inTenant, .absent].contains($0.layout) }.sorted {
+            $0.rank < $1.rank
+        }
         return kinds.filter { $0.layout != .devices } + kinds.filter { $0.layout == .devices }
     }
 

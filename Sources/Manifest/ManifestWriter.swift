@@ -38,7 +38,8 @@ package struct ManifestWriter {
         let keys = kinds.flatMap { topology.keys(of: $0, tenant: only) }.sorted()
         // A link also stands for a port of another device, which may be written earlier.
         for device in keys where Link.isWritten(at: device) {
-            for port in topology.parts(of: device) where !linked.contains(port) {
+            for port in topology.parts(of: device)
+            where !linked.contains(port) && topology[port]?.content.manager == nil {
                 guard let (link, peer) = Link.write(port, in: topology) else { continue }
                 links[device, default: []].append(link)
                 linked.formUnion([port, peer])
@@ -86,7 +87,8 @@ package struct ManifestWriter {
 
     private func value(_ key: ObjectKey) -> Value? {
         guard let object = topology[key]?.content,
-            object.manager == nil || includesManaged && object.manager != Topology.cluster
+            object.manager == nil
+                || includesManaged && ![Topology.cluster, NeutronResource.owner].contains(object.manager)
         else { return nil }
         return TopologyObject(object.exported(from: topology)).value(style)
     }

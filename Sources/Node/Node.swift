@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Datapath
 import Founding
 import Gateway
 import Names
+import Netlink
+import Runtimes
 import Store
 import Synchronization
 import Topology
@@ -64,12 +67,15 @@ package final class Node: Sendable {
         let reports = NodeReports(
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
             exporter: exporter)
-        responder = NodeResponder(context: context, follower: follower, flowState: flowState, reports: reports)
+        let legs = LegService(context)
+        responder = NodeResponder(
+            context: context, follower: follower, legs: legs, flowState: flowState, reports: reports)
         server = APIServer(responder, tls: try context.certificates.apiContext())
         services = [
             follower, try HostWatch(context), PortLeaser(context), flowState, names,
             try MonitorService(context, flowState), ServiceWatch(context, flowState), SegmentWatch(context), vxlan,
-            gateway, machines, exporter, Housekeeping(context, flowState, server),
+            gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
+            Housekeeping(context, flowState, server),
         ]
         context.events.subscribe(services)
     }
@@ -86,6 +92,17 @@ package final class Node: Sendable {
         let (host, port) = try listeningAddress(for: context.identity.apiAddress)
         try await server.start(socket: context.configuration.socket, host: host, port: port)
         tasks.withLock { $0 = services.map { service in Task { await service.run() } } }
+    }
+
+    /// Removes all that a stopped node leaves running: the kernel's datapath, the host's routing daemon, legs, and containers' interfaces.
+    package static func dismantle(_ directory: NodeDirectory) throws {
+        let links = try RouteNetlink().links()
+        for link in links { Veth(named: link.name)?.remove() }
+        try LegService.remove()
+        // The guards of the userspace engine.
+        try? LegService.nft("delete table netdev selvage")
+        UnderlayDaemon.end(directory: directory.underlay) { print($0) }
+        _ = try KernelDatapath.removeRemains(of: NodeContext.datapathName)
     }
 
     /// Stops the node. A kernel datapath keeps forwarding.

@@ -147,7 +147,7 @@ final class NodeContext: Sendable {
     }
 
     /// Name of the kernel datapath and its internal interface.
-    private static let datapathName = "selvage"
+    static let datapathName = "selvage"
 }
 
 /// Wildcard address and port to listen on for one of the node's addresses: `::`, which includes IPv4, or `0.0.0.0`.

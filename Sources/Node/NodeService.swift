@@ -49,7 +49,7 @@ enum NodeEvent: Sendable {
     case detoursChanged
     /// The agent demands blocks of ports for source translation.
     case portsWanted
-    /// A packet thread noted the MAC of a machine.
+    /// A packet thread noted the MAC of a machine, or its arrival.
     case machineSeen
     /// A machine asked a DNS question that other servers have to answer.
     case nameAsked(NameQuestion)

@@ -13,6 +13,10 @@ final class RareSettings: Sendable, Equatable {
         var uplink: Uplink?
         var owner: String?
         var dhcpRelay: [IPAddress] = []
+        var uuid: String?
+        var next: HostInterface?
+        var keep: UInt32?
+        var published: [PublishedPort] = []
     }
     let fields: Fields
 
@@ -66,6 +70,33 @@ extension Port {
     package var dhcpRelay: [IPAddress] {
         get { rare?.fields.dhcpRelay ?? [] }
         set { change { $0.dhcpRelay = newValue } }
+    }
+
+    /// The name that libvirt and Nova know the port by.
+    package var uuid: String? {
+        get { rare?.fields.uuid }
+        set { change { $0.uuid = newValue } }
+    }
+    /// The interface that a migrating machine will continue at. Always on another host than the bound one.
+    package var next: HostInterface? {
+        get { rare?.fields.next }
+        set { change { $0.next = newValue } }
+    }
+    /// Seconds that the binding outlives its interface; `nil`: for ever.
+    package var keep: UInt32? {
+        get { rare?.fields.keep }
+        set { change { $0.keep = newValue } }
+    }
+    package var published: [PublishedPort] {
+        get { rare?.fields.published ?? [] }
+        set { change { $0.published = newValue } }
+    }
+
+    /// Takes over the settings that belong to a binding, if the port stays bound to the same interface.
+    package mutating func keepBindingSettings(of old: Port) {
+        if old.rare != nil, attachment == old.attachment {
+            (next, keep, published) = (old.next, old.keep, old.published)
+        }
     }
 
     private mutating func change(_ body: (inout RareSettings.Fields) -> Void) {

@@ -21,6 +21,8 @@ package struct PortTable: Sendable, Equatable {
     package private(set) var shared: Set<PortPath> = []
     /// Ports that lead to external VTEPs.
     package private(set) var vxlans: Set<PortPath> = []
+    /// Bound ports with a ``Port/next`` interface.
+    package private(set) var moving: Set<PortPath> = []
     package private(set) var count = 0
 
     /// A MAC or an address in one VLAN of one bridge.
@@ -168,6 +170,7 @@ package struct PortTable: Sendable, Equatable {
         bindings[host, default: [:]][interface, default: []].append(port.path)
         if port.segment != nil { shared.insert(port.path) }
         if port.vxlan != nil { vxlans.insert(port.path) }
+        if port.next != nil { moving.insert(port.path) }
         if let daemon = port.daemon {
             bindings[host, default: [:]][port.path.daemonInterface, default: []].append(daemon.path)
             uplinks.insert(port.path)
@@ -184,6 +187,7 @@ package struct PortTable: Sendable, Equatable {
         uplinks.remove(port.path)
         shared.remove(port.path)
         vxlans.remove(port.path)
+        moving.remove(port.path)
         if bindings[host]?.isEmpty == true { bindings[host] = nil }
     }
 

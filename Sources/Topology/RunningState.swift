@@ -46,6 +46,7 @@ extension RunningState {
                 default: port.attachment = old.attachment
                 }
             }
+            if let old { port.keepBindingSettings(of: old) }
             port.appliedBinding = isRecorded ? applied : nil
             object.content = port
         } else if var pool = object.as(Pool.self) {

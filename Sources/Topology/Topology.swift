@@ -40,6 +40,11 @@ public struct Topology: Sendable, Equatable {
         ports.ports(of: device).sorted { $0.path < $1.path }
     }
 
+    /// The largest packet that fits all tunnels of a host, also to hosts that join later; `nil` if it has no tunnel address.
+    package func overlayMTU(at host: String) -> Int? {
+        hosts[host]?.tunnelAddresses.compactMap { zones[$0.key]?.overlayMTU(underlay: $0.value.family) }.min()
+    }
+
     /// The tunnels between two hosts: one per shared zone, sorted by zone name.
     package func tunnels(from local: String, to remote: String) -> [(
         zone: TunnelZone, local: IPAddress, remote: IPAddress

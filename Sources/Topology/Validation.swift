@@ -150,6 +150,7 @@ extension Topology {
         checkBridgeLoops(from: linked.sorted(), &found)
         if withHosts { checkTunnels(&found) }
         checkPromises(of: promising, &found)
+        if !ports.moving.isEmpty { checkNextBindings(&found) }
         // Refusals are replicated state, so every node must produce the same order.
         return found.sorted { ($0.object, $0.reason, $0.remedy) < ($1.object, $1.reason, $1.remedy) }
     }
@@ -276,9 +277,7 @@ extension Topology {
                 remedy: hosts.isEmpty
                     ? "list it under hosts" : "use one of \(hosts.keys.sorted().joined(separator: ", "))")
         }
-        if interface.utf8.count > 15 || interface.isEmpty || interface.contains("/")
-            || interface.utf8.contains(where: { $0 <= 0x20 || $0 == 0x7f })
-        {
+        if !HostInterface.isValid(interface) {
             found.add(
                 port.path, "\"\(interface)\" cannot name a network interface",
                 remedy: "use 1 to 15 characters without space and slash")

@@ -3,6 +3,7 @@ import ArgumentParser
 import Command
 import Founding
 import Glibc
+import Runtimes
 
 /// The `selvage` command. Its subcommands are in `Command`, except those that run a node.
 @main
@@ -12,13 +13,13 @@ struct Selvage: AsyncParsableCommand {
         abstract: "Virtual networks for clusters: bridges, routers and ports, without a database to run.",
         discussion: """
             Try it on this machine, without root:
-              selvage lab up cluster-examples/hello.yaml
+              selvage lab up
               selvage lab check
               selvage trace acme/web/vm1 'icmp to 10.0.1.12'
               selvage lab down
             """,
         version: Founding.version,
-        subcommands: [FarewellCommand.self],
+        subcommands: [FarewellCommand.self, DismantleCommand.self],
         groupedSubcommands: [
             CommandGroup(name: "Topology", subcommands: Commands.topology),
             CommandGroup(name: "Why", subcommands: Commands.why),
@@ -34,6 +35,7 @@ struct Selvage: AsyncParsableCommand {
             for number in [SIGTERM, SIGINT] { sigaddset(&signals, number) }
             sigprocmask(SIG_BLOCK, &signals, nil)
         }
+        if let status = await Plugins.run(CommandLine.arguments, version: Founding.version) { Glibc.exit(status) }
         if let message = Commands.misspelling(in: CommandLine.arguments.dropFirst(), of: self) {
             exit(withError: ValidationError(message))
         }

@@ -5,8 +5,10 @@ import Glibc
 struct RequestTarget: Equatable {
     /// Percent-decoded.
     var path: String
-    /// Query parameters. The first one counts if a name is repeated.
-    var query: [String: String] = [:]
+    /// Query parameters, each with all its values.
+    var allValues: [String: [String]] = [:]
+    /// The first value of each.
+    var query: [String: String] { allValues.isEmpty ? [:] : allValues.compactMapValues(\.first) }
 
     /// Returns `nil` if the decoded path isn't valid UTF-8.
     init?(_ uri: String) {
@@ -25,7 +27,7 @@ struct RequestTarget: Equatable {
         for field in rest[end...].dropFirst().split(separator: "&") {
             let end = field.firstIndex(of: "=") ?? field.endIndex
             let name = RequestTarget.decoded(field[..<end])
-            if query[name] == nil { query[name] = RequestTarget.decoded(field[end...].dropFirst()) }
+            allValues[name, default: []].append(RequestTarget.decoded(field[end...].dropFirst()))
         }
     }
 

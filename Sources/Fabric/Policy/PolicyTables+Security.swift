@@ -66,7 +66,7 @@ extension PolicyTables {
                 return ChainSource.Line(place: number, condition: condition, action: .accept, target: -1)
             }
             let source = ChainSource(group.path, lines) { indexOfGroup[DevicePath(tenant: tenant, name: $0)] ?? -1 }
-            let names = rules.map { "\($0.id): \(isInward ? "from" : "to") \($0)" }
+            let names = rules.map { "\($0.id): \(isInward ? "lets in" : "lets out") \($0)" }
             put(ChainProgram(source, tag: .portGroup(group.path), kind: .security(names)), at: index)
         }
     }

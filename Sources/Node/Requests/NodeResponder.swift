@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
+import Agent
 import Consensus
+import Fields
 import Founding
 import Gossip
+import Runtimes
 import Store
 import Synchronization
 import Topology
@@ -12,12 +15,23 @@ import Wire
 struct NodeResponder: NodeInterface {
     let context: NodeContext
     let follower: Follower
+    let legs: LegService
     let flowState: StateService
     let reports: any ReportSource
 
     var replica: Replica { context.replica }
     var certificates: Certificates { context.certificates }
     var name: String { context.name }
+
+    func isPresent(_ interface: String) -> Bool { Veth.isPresent(interface) }
+    func updateLeg(in bridge: DevicePath) throws { if let error = legs.update()[bridge] { throw error } }
+    func answerDocker(_ call: String, _ body: Value) async -> Value? { await DockerDriver(self).answer(call, body) }
+
+    func problem(of port: PortPath) async -> String? {
+        // The agent may not have noticed a new interface yet.
+        for _ in 0..<100 where context.agent.problem(of: port) != nil { try? await Task.sleep(for: .milliseconds(20)) }
+        return context.agent.problem(of: port)
+    }
 
     func clusterStatus() async throws -> ClusterAnswer {
         let (status, state) = (try await replica.status(), replica.state)

@@ -23,6 +23,9 @@ package struct Bridge: Sendable, Equatable {
     /// Defaults for its ports, see ``Topology/quality(of:)``.
     package var quality = PortQuality()
 
+    /// Addresses for ports that ask for any free one; empty: all of ``subnets``.
+    package var assignable: [DHCPRange] = []
+
     package init(path: DevicePath) { self.path = path }
 }
 
@@ -43,6 +46,10 @@ extension Bridge: TenantObject {
         Field("dns", \.names, .optional(.record()).switched(off: nil), "Names of machines"),
         Field("multicast", \.multicast, .optional(.record()).switched(off: nil), "Multicast to members only"),
         Field("qos", \.quality, .record(), "Defaults for `qos` of its ports").changed(by: .operatorsEnforce).since(4),
+        Field(
+            "assign", \.assignable, .list(DHCPSubnet.range),
+            "Addresses for containers and others that ask for a free one"
+        ).usually("all of `subnet`").since(4),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]
@@ -53,6 +60,11 @@ extension Bridge: TenantObject {
     }
 
     package func check(in topology: Topology, _ found: inout [Problem]) {
+        for range in assignable
+        where range.count == 0 || !subnets.contains(where: { $0.contains(range.first) && $0.contains(range.last) }) {
+            found.add(
+                path, "assign \(range) is no range of its networks", remedy: "write FIRST-LAST, both in one subnet")
+        }
         topology.checkDHCP(of: self, &found)
         topology.checkAdvertised(of: self, &found)
         if let names { topology.check(names, of: self, &found) }

@@ -85,13 +85,28 @@ extension Port: ObjectType {
         Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`").rare
             .changed(by: .operators).only(in: .api).since(
                 4),
+        Field("uuid", \.uuid, .optional(.uuid), "Bridges: `interfaceid` by which libvirt names the port").rare
+            .only(if: \.isOfBridge).changed(by: .operatorsSet).since(4),
+        Field("next", \.next, .optional(.record()), "Interface of another host that takes over with its first frame")
+            .rare
+            .changed(by: .operators).only(in: .api).since(4),
+        Field(
+            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without its interface until the port is collected"
+        ).rare
+            .changed(by: .operators).only(in: .api).since(4),
+        Field("published", \.published, .records(), "Ports of its host that lead to the machine").rare
+            .changed(by: .operators).only(in: .api).since(4),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
             .always(),
     ]
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
-    package var manager: String? { isMonitor ? Topology.cluster : owner }
+    package var manager: String? {
+        if isMonitor { return Topology.cluster }
+        return path.device.tenant == NeutronResource.tenant || peer?.device.tenant == NeutronResource.tenant
+            ? NeutronResource.owner : owner
+    }
     package var assignedKey: UInt32? {
         get { tunnelKey }
         set { tunnelKey = newValue ?? 0 }
@@ -143,6 +158,10 @@ extension Port: ObjectType {
                 "a binding needs a host and an interface",
                 "write host: h1, interface: tap0; or \(unbinding) to unbind the port")
         }
+        if rare != nil {
+            if self.host == nil || next?.host == self.host { next = nil }
+            if self.host == nil { (keep, published) = (nil, []) }
+        }
         guard let peer = given["peer"].flatMap({ Form.port.read($0, scope) }) else { return }
         guard attachment == .none else {
             throw Mistake("is bound to an interface and linked", "leave one of them out", at: "peer")
@@ -164,6 +183,13 @@ extension Form<PortPath> {
     static let port = scalar(
         "device/port, or tenant/device/port", parse: { PortPath($0) ?? PortPath("\($1.tenant)/\($0)") },
         write: { path, _ in .string("\(path)") })
+}
+
+extension Form<String> {
+    package static let uuid = described("a UUID") { text in
+        text.split(separator: "-", omittingEmptySubsequences: false).map(\.utf8.count) == [8, 4, 4, 4, 12]
+            && text.allSatisfy { $0 == "-" || $0.isASCII && $0.isHexDigit } ? text.lowercased() : nil
+    }
 }
 
 /// There may be 100,000 ports, and most have none of these fields.

@@ -17,6 +17,7 @@ package final class ObjectKind: Sendable, Hashable {
         Pool.kind,
         Mirror.kind,
         TenantSettings.kind,
+        NeutronResource.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.
@@ -43,6 +44,8 @@ package final class ObjectKind: Sendable, Hashable {
         case mapWithDefault
         /// The keys stand in the tenant of the same name.
         case inTenant
+        /// Manifests don't have the kind.
+        case absent
     }
 
     package let type: any ObjectType.Type

@@ -58,7 +58,7 @@ extension ObjectType {
         get { nil }
         set {}
     }
-    package var manager: String? { nil }
+    package var manager: String? { key.tenant == NeutronResource.tenant ? NeutronResource.owner : nil }
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {}
     package func check(in topology: Topology, _ found: inout [Problem]) {}
     package func reservedChange(from old: Self?) -> String? { nil }

@@ -24,7 +24,7 @@ extension DHCPSubnet: Record {
         Field("stateless", \.isStateless, .flag, "IPv6: everything but addresses"),
     ]
 
-    private static let range = Form<DHCPRange>.described("10.0.1.100-10.0.1.199") { DHCPRange($0) }
+    static let range = Form<DHCPRange>.described("10.0.1.100-10.0.1.199") { DHCPRange($0) }
     private static let host = Form<DHCPHost>.described("\"MAC ADDRESS [NAME]\"") { DHCPHost($0) }
     private static let route = Form<DHCPRoute>.described("NETWORK via ADDRESS") { DHCPRoute($0) }
     private static let file = Form<String>.checked("text of up to 127 bytes") { (1...127).contains($0.utf8.count) }

@@ -115,7 +115,7 @@ package struct DHCPRoute: Sendable, Hashable, CustomStringConvertible {
     /// As in `10.9.0.0/16 via 10.0.1.9`.
     package var description: String { "\(destination) via \(gateway)" }
 
-    init?(_ text: String) {
+    package init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
         guard words.count == 3, words[1] == "via", let destination = try? Prefix(parsing: words[0]),
             let gateway = IPAddress(words[2])

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import NIOCore
+import NIOHTTP1
+import Neutron
+import Store
+
+/// Protocols that others specified. They have their own paths and errors, and aren't in the OpenAPI document.
+struct ForeignEndpoints {
+    let node: any NodeInterface
+    /// Docker's calls concern this host's interfaces, so only the Unix socket has them.
+    let isLocal: Bool
+
+    private static let neutronRoot = "/neutron"
+
+    func endpoint(for head: HTTPRequestHead, _ target: RequestTarget) -> Endpoint? {
+        if isLocal, head.method == .POST,
+            ["/Plugin.", "/NetworkDriver.", "/IpamDriver."].contains(where: target.path.hasPrefix)
+        {
+            return endpoint(.operator, .usual) { [node] call in
+                let answer = await node.answerDocker(
+                    String(target.path.dropFirst()), (try? Value(json: call.body.bytes)) ?? .null)
+                return .json(answer ?? [:], status: answer == nil ? 404 : 200)
+            }
+        }
+        guard (target.path + "/").hasPrefix(Self.neutronRoot + "/") else { return nil }
+        var request = NeutronRequest(
+            head.method == .HEAD ? "GET" : head.method.rawValue, String(target.path.dropFirst(Self.neutronRoot.count)))
+        request.query = target.allValues
+        request.root =
+            "\(isLocal ? "http" : "https")://\(head.headers.first(name: "host") ?? "localhost")\(Self.neutronRoot)"
+        if request.path.isEmpty { return endpoint(.open, .brief) { [request] _ in .json(request.versions) } }
+        return endpoint(.known, .long) { [request] call in
+            do { return try await answer(request, call) } catch {
+                let other = APIError(error)
+                let refusal =
+                    error as? NeutronError
+                    ?? NeutronError(other.status == 422 ? 400 : other.status, other.type, other.message)
+                return .json(refusal.body, status: refusal.status)
+            }
+        }
+    }
+
+    private func answer(_ request: NeutronRequest, _ call: Call) async throws -> Reply {
+        var request = request
+        (request.project, request.time) = (call.caller.tenant, rfc3339(wallClock()))
+        if request.method != "GET" { try call.mayWrite(call.caller.tenant) }
+        if call.body.readableBytes > 0 {
+            do { request.body = try Value(json: call.body.bytes) } catch {
+                throw APIError.badRequest("the body isn't valid JSON: \(error)")
+            }
+        }
+        let (status, body) = try await node.replica.edit(request.answer)
+        return body.map { Reply.json($0, status: status) } ?? Reply(status: status, type: "", body: .none)
+    }
+
+    private func endpoint(
+        _ access: Endpoint.Access, _ effort: Endpoint.Effort, _ handle: @escaping @Sendable (Call) async throws -> Reply
+    ) -> Endpoint {
+        Endpoint(
+            method: .post, path: "", id: "", tag: "", summary: "", access: access,
+            body: .init(type: "*/*", schema: .any), answers: [], effort: effort, handle: handle)
+    }
+}

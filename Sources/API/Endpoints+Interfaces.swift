@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Linux
+import Machines
+import Netlink
+import Store
+import Topology
+
+/// The interfaces of the node's own host, for programs that start machines there.
+struct InterfaceEndpoints {
+    let node: any NodeInterface
+
+    var all: [Endpoint] { [list, connect, release] }
+
+    private static let settings = Form<GuestSettings>.record().schema
+    private static let name = Endpoint.Parameter.path("name", "The interface on this node's host.")
+
+    private func place(_ call: Call) throws -> HostInterface {
+        guard HostInterface.isValid(call.part("name")) else {
+            throw APIError.invalid(
+                call.part("name"), "can't name a network interface", "use 1 to 15 characters without spaces")
+        }
+        return HostInterface(host: node.name, interface: call.part("name"))
+    }
+
+    private var list: Endpoint {
+        Endpoint(
+            method: .get, path: "/v1/interfaces", id: "list-interfaces", tag: "interfaces",
+            summary: "The interfaces of this host that have ports.", access: .operator, parameters: [.stale],
+            answers: [.init(status: 200, text: "In order of their ports.", schema: .array(Self.settings))],
+            problems: [503]
+        ) { [node] call in
+            let topology = try await ObjectEndpoints.state(call, node).topology
+            return .json(
+                Value.array(
+                    topology.ports(on: node.name).map { GuestSettings(of: $0, on: node.name, in: topology).value(.api) }
+                ))
+        }
+    }
+
+    private var connect: Endpoint {
+        Endpoint(
+            method: .put, path: "/v1/interfaces/{name}", id: "connect-interface", tag: "interfaces",
+            summary: "Connect an interface to a port, or to a new port with free addresses.", access: .operator,
+            parameters: [Self.name],
+            body: .init(type: "application/json", schema: Form<InterfaceRequest>.record().schema),
+            answers: [.init(status: 200, text: "The settings for the machine.", schema: Self.settings)],
+            problems: [404, 409, 422, 503]
+        ) { [node] call in
+            let place = try place(call)
+            let request = try InterfaceRequest(checking: call.json, as: place.interface)
+            if request.keep == 0 { try? RouteNetlink().setAlias(place.interface, PortCollector.alias) }
+            let port = try await node.replica.edit { try $0.connect(place, request, isPresent: node.isPresent) }
+            return .json(try await node.settle(port).value(.api))
+        }
+    }
+
+    private var release: Endpoint {
+        Endpoint(
+            method: .delete, path: "/v1/interfaces/{name}", id: "release-interface", tag: "interfaces",
+            summary: "Delete the port that was made for an interface, or unbind another one.", access: .operator,
+            parameters: [Self.name],
+            answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
+        ) { [node] call in
+            let place = try place(call)
+            if let port = try await node.replica.edit({ $0.release(place) }), port.concernsLegs {
+                try? await node.updateLeg(in: port.path.device)
+            }
+            return .empty
+        }
+    }
+}
+
+extension NodeInterface {
+    /// Waits until a port that was just connected on this host carries traffic. Releases it if it can't.
+    package func settle(_ port: Port) async throws -> GuestSettings {
+        let topology = replica.state.topology
+        let settings = GuestSettings(of: port, on: name, in: topology)
+        do {
+            if port.concernsLegs {
+                // The log doesn't compare published ports, so two machines that start together may have got the same.
+                var (edit, copy) = (TopologyEdit(topology), port)
+                try edit.publish(port.published, by: &copy, isPresent: isPresent)
+                try await updateLeg(in: port.path.device)
+            }
+            // A slow node elsewhere must not fail the start of a machine.
+            _ = await wait(for: topology.revision, seconds: 2)
+            if interfaceExists(settings.interface), let problem = await problem(of: port.path) {
+                throw APIError.invalid(settings.interface, problem, "take the interface out of any bridge or bond")
+            }
+        } catch {
+            _ = try? await replica.edit { $0.release(HostInterface(host: name, interface: settings.interface)) }
+            throw error
+        }
+        return settings
+    }
+}

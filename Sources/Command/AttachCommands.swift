@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Fields
+import Machines
+import Topology
+
+/// `selvage attach`.
+struct AttachCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "attach", abstract: "Give this host an interface and an address in a virtual network.",
+        discussion: """
+            The host reaches the bridge's machines, and containers can publish ports. Machines reach the host's services at that \
+            address, unless security groups forbid it. The interface comes back after a boot.
+
+            """ + ExitStatus.help)
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "The bridge, as tenant/bridge.") var bridge: String
+    @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
+    @Option(help: "A security group for the host's port; may be repeated.") var security: [String] = []
+
+    func perform() async throws {
+        let leg = try HostLeg(named: bridge)
+        let request: Value = [
+            "bridge": .string(bridge), "owner": .string(HostLeg.owner), "security": .array(security.map(Value.string)),
+            "addresses": .array(address.map { .string(String($0.prefix { $0 != "/" })) }),
+        ]
+        let settings: Value = try await client.value("PUT", "/v1/interfaces/\(leg.boundInterface)", body: request)
+        try output.show(settings.merging(["interface": .string(leg.interface)])) {
+            print(
+                "\(leg.interface) has \(settings["addresses"]?.words() ?? ""), as port \(settings["port"]?.words() ?? "")"
+            )
+        }
+    }
+}
+
+/// `selvage detach`.
+struct DetachCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "detach", abstract: "Take this host out of a virtual network.",
+        discussion: "Ports that containers of the bridge publish on this host stop working.\n\n" + ExitStatus.help)
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "The bridge, as tenant/bridge.") var bridge: String
+
+    func perform() async throws {
+        let interface = try HostLeg(named: bridge).boundInterface
+        guard
+            let settings = try await client.get("/v1/interfaces").items.first(where: {
+                $0["interface"]?.text == interface
+            })
+        else {
+            throw Complaint("the host isn't attached to \(bridge)", ExitStatus.notFound)
+        }
+        try await client.call("DELETE", "/v1/interfaces/\(interface)")
+        try output.show(settings) { print("the host has left \(bridge)") }
+    }
+}
+
+extension HostLeg {
+    fileprivate init(named bridge: String) throws {
+        guard let path = DevicePath(bridge) else { throw Complaint("\(bridge): write tenant/bridge", ExitStatus.usage) }
+        self.init(path)
+    }
+}

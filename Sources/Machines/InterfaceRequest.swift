@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Topology
+import Wire
+
+/// A request to connect an interface of a host: to an existing ``port``, or to a new one on ``bridge``.
+package struct InterfaceRequest: Record {
+    package var port: String?
+    package var migrates = false
+    package var bridge: String?
+    package var name: String?
+    package var owner = "api"
+    package var addresses: [IPAddress] = []
+    package var mac: MACAddress?
+    package var security: Set<String> = []
+    package var quality = PortQuality()
+    package var published: [PublishedPort] = []
+    package var keep: UInt32?
+
+    package static let blank = InterfaceRequest()
+    package static let spelling = Spelling("InterfaceRequest")
+    package static let fields: [Field] = [
+        Field("port", \.port, .optional(.string), "An existing port: `tenant/bridge/port`, or its `uuid`")
+            .excludes("addresses", "mac", "security", "qos"),
+        Field("migrates", \.migrates, .flag, "If that port is in use on another host, it moves with the first frame")
+            .needs("port"),
+        Field("bridge", \.bridge, .optional(.string), "The bridge for a new port, as `tenant/bridge`").excludes("port"),
+        Field("name", \.name, .optional(.string), "The machine's name. The new port gets it, or a similar one"),
+        Field("owner", \.owner, .name, "Owner of the new port"),
+        Field("addresses", \.addresses, .list(.address), "Its addresses. Default: a free one of each family"),
+        Field("mac", \.mac, .optional(.mac), "Its MAC. Default: one that follows from the address"),
+        Field("security", \.security, .set(.name), "Its security groups"),
+        Field("qos", \.quality, .record(), "Its rates"),
+        Field("published", \.published, .records(), "Ports of the host that lead to the machine"),
+        Field(
+            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without the interface until the port is collected"
+        ),
+    ]
+
+    package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        if port == nil, bridge == nil { throw Mistake("names no bridge", "add bridge: tenant/bridge") }
+    }
+}
+
+extension Record {
+    /// Reads a record from JSON, and throws the first mistake.
+    package init(checking value: Value, as object: String) throws {
+        let reading = Reading(.api)
+        self = .blank
+        read(value, Scope(reading, object))
+        if let first = reading.mistakes.first { throw MachineError(.invalid, first.object, first.reason, first.remedy) }
+    }
+}

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Topology
+import Wire
+
+/// Connecting and releasing the interfaces of machines. Both can be repeated: runtimes retry, and lose calls.
+extension TopologyEdit {
+    /// - Parameter isPresent: whether an interface of the same host leads to a machine.
+    package mutating func connect(_ place: HostInterface, _ request: InterfaceRequest, isPresent: (String) -> Bool)
+        throws -> Port
+    {
+        var port: Port
+        if let name = request.port {
+            port = try topology.port(named: name)
+            // Hypervisors reuse names such as vnet0.
+            if topology.port(at: place)?.path != port.path { release(place) }
+            if let bound = port.binding, bound != place {
+                if bound.host != place.host, request.migrates {
+                    // `keep` holds for both interfaces, so a lasting binding stays one.
+                    port.next = place
+                    put(port)
+                    return port
+                }
+                // A hypervisor knows its guest's interface. A container must not take the port of a machine that is only stopped.
+                guard bound.host == place.host, request.migrates || port.keep != nil && !isPresent(bound.interface)
+                else {
+                    throw MachineError(
+                        .inUse, port.path, "is bound to \(bound.interface) of \(bound.host)",
+                        "stop that machine, or run selvage unbind \(port.path)")
+                }
+                port.forgetMAC()
+            }
+        } else {
+            port = try newPort(at: place, request, isPresent)
+        }
+        (port.attachment, port.keep) = (.exterior(host: place.host, interface: place.interface), request.keep)
+        try publish(request.published, by: &port, isPresent: isPresent)
+        put(port)
+        return port
+    }
+
+    /// Ends the use of an interface. A port that was made for it is deleted; another one is unbound, or goes where it is awaited.
+    @discardableResult
+    package mutating func release(_ place: HostInterface) -> Port? {
+        guard var port = topology.port(at: place) else { return nil }
+        if port.next == nil, port.endsWithInterface {
+            delete(port.key)
+        } else {
+            if port.next == place { port.next = nil } else { port.advance() }
+            put(port)
+        }
+        return port
+    }
+
+    private mutating func newPort(at place: HostInterface, _ request: InterfaceRequest, _ isPresent: (String) -> Bool)
+        throws -> Port
+    {
+        let bridge = try topology.bridge(named: request.bridge ?? "")
+        // A runtime that crashed has left ports, and now starts their containers again.
+        func isLeftOver(_ port: Port) -> Bool {
+            port.owner == request.owner && port.endsWithInterface && port.host == place.host && port.keep != nil
+                && !isPresent(port.interface ?? "")
+        }
+        let same = release(place).flatMap { $0.path.device == bridge.path && $0.owner == request.owner ? $0 : nil }
+        let path =
+            same?.path
+            ?? topology.freePath(
+                on: bridge.path, like: request.name ?? (request.owner == HostLeg.owner ? place.host : ""), at: place,
+                orTaking: isLeftOver)
+        var port = Port(path: path, kind: .bridge)
+        let wanted = request.addresses
+        for other in wanted.isEmpty && request.mac == nil ? [] : topology.ports(of: bridge.path)
+        where other.path != path {
+            let shared = other.addresses.first { wanted.contains($0.address) }?.address.description
+            guard let shared = shared ?? (other.mac == request.mac ? "\(other.mac)" : nil) else { continue }
+            guard isLeftOver(other) else {
+                throw MachineError(.inUse, shared, "belongs to \(other.path)", "choose another")
+            }
+            delete(other.key)
+        }
+        let kept = ((same ?? topology.ports[path])?.addresses ?? []).filter { bridge.networks.contains($0.network) }
+        port.addresses = try AddressPool(of: bridge, in: topology, except: path).addresses(
+            for: path.name, wanted: wanted, kept: kept)
+        // The ARP caches of neighbors stay right when the address goes to another container.
+        port.mac = request.mac ?? Port.derivedMAC(of: "\(bridge.path) \(port.addresses[0].address)")
+        (port.owner, port.security, port.quality) = (request.owner, request.security, request.quality)
+        return port
+    }
+
+    /// Sets the published ports of a bound port. Takes them from machines that are gone.
+    package mutating func publish(_ wanted: [PublishedPort], by port: inout Port, isPresent: (String) -> Bool) throws {
+        port.published = wanted
+        guard let host = port.host, !wanted.isEmpty else { return }
+        let bridge = port.path.device
+        guard topology.port(at: HostInterface(host: host, interface: HostLeg(bridge).boundInterface)) != nil else {
+            throw MachineError(
+                .invalid, host, "can't publish ports without an address in \(bridge)",
+                "run selvage attach \(bridge) there")
+        }
+        let byNumber = Dictionary(grouping: wanted, by: \.port)
+        for var other in topology.ports(on: host) where other.path != port.path {
+            guard let clash = other.published.first(where: { byNumber[$0.port]?.contains(where: $0.overlaps) == true })
+            else { continue }
+            if isPresent(other.interface ?? "") {
+                throw MachineError(
+                    .inUse, "\(clash.transport) port \(clash.port) of \(host)", "leads to \(other.path)",
+                    "publish another")
+            }
+            other.published = []
+            put(other)
+        }
+    }
+}
+
+extension Port {
+    /// Whether a program made the port for one interface. A port with a UUID waits for its machine's next start.
+    package var endsWithInterface: Bool { owner != nil && uuid == nil }
+}
+
+extension PublishedPort {
+    fileprivate func overlaps(_ other: PublishedPort) -> Bool {
+        guard transport == other.transport else { return false }
+        guard let a = address, let b = other.address else { return true }
+        return a.family == b.family && (a == b || a.isUnspecified || b.isUnspecified)
+    }
+}
+
+extension Topology {
+    /// The ports that are bound on a host, or awaited there, in order.
+    package func ports(on host: String, where isWanted: (Port) -> Bool = { _ in true }) -> [Port] {
+        let awaited = ports.moving.filter { ports[$0]?.next?.host == host }
+        return (Array(ports.bound(to: host).values.joined()) + awaited).compactMap { ports[$0] }.filter(isWanted).sorted
+        { $0.path < $1.path }
+    }
+
+    /// A name for a machine's port: its own, else with the host's name, else with a hash.
+    package func freePath(
+        on bridge: DevicePath, like name: String, at place: HostInterface, orTaking isFree: (Port) -> Bool
+    ) -> PortPath {
+        let plain = String(name.map { isValidName("a\($0)") ? $0 : "-" }.drop { !isValidName("\($0)") }.prefix(63))
+        let paths = [plain, "\(plain)-\(place.host)"].filter { isValidName($0) }.map {
+            PortPath(device: bridge, name: $0)
+        }
+        return paths.first { !$0.isMonitor && (ports[$0].map(isFree) ?? true) }
+            ?? PortPath(
+                device: bridge,
+                name: "\(plain.isEmpty ? "port" : plain.prefix(50))-"
+                    + shortHash("\(place.host) \(place.interface)", 12))
+    }
+
+    fileprivate func port(named name: String) throws -> Port {
+        let uuid = name.lowercased()
+        let found = PortPath(name).map { [ports[$0]].compactMap { $0 } } ?? ports.values.filter { $0.uuid == uuid }
+        guard let port = found.first else {
+            throw MachineError(
+                .notFound, name, "there is no such port",
+                PortPath(name) == nil ? "set uuid: \(name) on the machine's port" : "selvage get ports lists them")
+        }
+        if found.count > 1 {
+            throw MachineError(
+                .invalid, name, "is the uuid of \(port.path) and \(found[1].path)", "give each port its own")
+        }
+        if port.kind == .router || port.peer != nil {
+            throw MachineError(
+                .invalid, port.path, "is no port for a machine", "name a bridge's port that isn't linked")
+        }
+        return port
+    }
+}
+
+/// Up to 15 hexadecimal digits that follow from a text.
+package func shortHash(_ text: String, _ digits: Int) -> String {
+    String(String(stableHash(text) | 1 << 63, radix: 16).suffix(digits))
+}

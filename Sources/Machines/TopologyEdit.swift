@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+
+/// A change in the making. Planners edit a copy of the topology; the objects that differ become one transaction.
+package struct TopologyEdit: Sendable {
+    package let base: Topology
+    package private(set) var topology: Topology
+    private var touched: Set<ObjectKey> = []
+
+    package init(_ topology: Topology) { (base, self.topology) = (topology, topology) }
+
+    /// The keys of the objects that differ from ``base``, in order.
+    package var changed: [ObjectKey] { touched.filter { base[$0] != topology[$0] }.sorted() }
+
+    package mutating func put(_ object: any ObjectType) {
+        var object = TopologyObject(object)
+        object.content.assignedKey = base[object.key]?.content.assignedKey ?? 0
+        topology[object.key] = object
+        touched.insert(object.key)
+    }
+
+    package mutating func delete(_ key: ObjectKey) {
+        topology[key] = nil
+        touched.insert(key)
+    }
+}
+
+/// The reason why a machine can't be connected.
+package struct MachineError: Error, CustomStringConvertible {
+    /// The raw values are problem types of the API.
+    package enum Kind: String, Sendable {
+        case invalid
+        case notFound = "not-found"
+        case inUse = "in-use"
+        case noFreeAddress = "no-free-address"
+    }
+
+    package let kind: Kind
+    package let problem: Problem
+    package var description: String { "\(problem.object): \(problem.reason); \(problem.remedy)" }
+
+    package init(_ kind: Kind, _ object: some CustomStringConvertible, _ reason: String, _ remedy: String) {
+        (self.kind, problem) = (kind, Problem(object, reason, remedy: remedy))
+    }
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Machines
+
+/// A request to OpenStack's Networking API v2.0. Answering it is pure, apart from new ids.
+package struct NeutronRequest: Sendable {
+    /// The HTTP status and the JSON body.
+    package typealias Answer = (status: Int, body: Value?)
+
+    package var method: String
+    /// The segments behind ``root``.
+    package var path: [String]
+    package var query: [String: [String]] = [:]
+    package var body = Value.null
+    /// The caller's project; `nil` for callers who see all projects.
+    package var project: String?
+    /// The URL at which the client reached the API.
+    package var root = ""
+    /// The time, as in RFC 3339.
+    package var time = ""
+
+    private static let extensions = [
+        "allowed-address-pairs", "binding", "ext-gw-mode", "external-net", "extraroute", "net-mtu", "port-security",
+        "project-id", "provider",
+        "router", "security-group", "standard-attr-description", "standard-attr-revisions", "standard-attr-tag",
+        "standard-attr-timestamp",
+    ]
+
+    package init(_ method: String, _ path: String) {
+        (self.method, self.path) = (
+            method, path.dropLast(path.hasSuffix(".json") ? 5 : 0).split(separator: "/").map(String.init)
+        )
+    }
+
+    /// The document at ``root``, which clients read before they authenticate.
+    package var versions: Value {
+        [
+            "versions": [
+                ["id": "v2.0", "status": "CURRENT", "links": [["rel": "self", "href": .string(root + "/v2.0/")]]]
+            ]
+        ]
+    }
+
+    package func answer(_ edit: inout TopologyEdit) throws -> Answer {
+        if path == ["mirror"] { return try mirror(&edit) }
+        guard path.count > 1, path[0] == "v2.0" else { throw unknown }
+        if path[1] == "extensions", method == "GET" { return (200, try extensions()) }
+        guard let kind = Resource(plural: path[1]) else { throw unknown }
+        var session = Session(cloud: Cloud(edit.topology), topology: edit.topology, project: project, time: time)
+        if project == nil, method != "GET", session.cloud.hasNoDevices { session.cloud.isMirror = false }
+        if session.cloud.isMirror, method != "GET" {
+            throw NeutronError(
+                409, "Conflict", "these resources are a copy of a neutron-server's: send changes to that server")
+        }
+        let answer = path.count == 2 ? try collection(kind, &session) : try member(kind, path[2], &session)
+        try session.cloud.save(to: &edit)
+        return answer
+    }
+
+    var unknown: NeutronError {
+        NeutronError(404, "HTTPNotFound", "\(method) /\(path.joined(separator: "/")) isn't supported")
+    }
+
+    private func extensions() throws -> Value {
+        func describe(_ alias: String) -> Value {
+            ["alias": .string(alias), "name": .string(alias), "description": "", "updated": .string(time), "links": []]
+        }
+        if path.count == 2 { return ["extensions": .array(Self.extensions.map(describe))] }
+        guard Self.extensions.contains(path[2]) else { throw unknown }
+        return ["extension": describe(path[2])]
+    }
+
+    private func collection(_ kind: Resource, _ session: inout Session) throws -> Answer {
+        switch method {
+        case "GET":
+            if kind == .securityGroup, let project, !session.cloud.isMirror { _ = session.defaultGroup(of: project) }
+            let all = session.cloud.all(kind) { session.sees(kind, $0) }.map { session.view(kind, $0) }
+            return (200, page(all.filter(matches), of: kind))
+        case "POST":
+            let bulk = body[kind.plural]?.items
+            if bulk?.count ?? 0 > 256 { throw NeutronError.invalid("create up to 256 resources at once") }
+            let made = try (bulk ?? [body[kind.rawValue] ?? .null]).map { try session.create(kind, from: $0) }.map {
+                session.view(kind, $0)
+            }
+            return (201, bulk == nil ? [kind.rawValue: made[0]] : [kind.plural: .array(made)])
+        default: throw unknown
+        }
+    }
+
+    private func member(_ kind: Resource, _ id: String, _ session: inout Session) throws -> Answer {
+        var resource = try method == "GET" ? session.find(kind, id) : session.own(kind, id)
+        switch (method, path.dropFirst(3).first) {
+        case ("GET", nil): break
+        case ("PUT", nil):
+            let given = try kind.checked(body[kind.rawValue] ?? .null, isNew: false, isAdmin: project == nil)
+            resource = try session.update(kind, resource, with: given)
+        case ("DELETE", nil):
+            try session.delete(kind, resource)
+            return (204, nil)
+        case ("PUT", "add_router_interface") where kind == .router:
+            return (200, try session.addInterface(to: resource, body))
+        case ("PUT", "remove_router_interface") where kind == .router:
+            return (200, try session.removeInterface(from: resource, body))
+        case (_, "tags"): return try tags(kind, resource, &session)
+        default: throw unknown
+        }
+        return (200, [kind.rawValue: selected(session.view(kind, resource))])
+    }
+
+    private func tags(_ kind: Resource, _ resource: Value, _ session: inout Session) throws -> Answer {
+        let (tag, old) = (path.dropFirst(4).first.map(Value.string), resource.list("tags"))
+        if let tag, method != "PUT", !old.contains(tag) {
+            throw NeutronError(404, "TagNotFound", "there is no such tag")
+        }
+        if method == "GET" { return tag == nil ? (200, ["tags": .array(old)]) : (204, nil) }
+        var new = tag == nil ? [] : old.filter { $0 != tag }
+        if method == "PUT" { new += tag.map { [$0] } ?? body.list("tags") } else if method != "DELETE" { throw unknown }
+        let shape = Attribute.Shape.list(.text)
+        guard let tags = shape.normalized(.array(new)) else { throw NeutronError.invalid("tags are \(shape.words)") }
+        session.store(kind, resource, setting: ["tags": tags])
+        return method == "DELETE" ? (204, nil) : tag == nil ? (200, ["tags": tags]) : (201, nil)
+    }
+
+    /// Whether a resource passes the filters of the query. Other parameters are ignored.
+    private func matches(_ resource: Value) -> Bool {
+        query.allSatisfy { key, wanted in
+            if ["tags", "tags-any", "not-tags", "not-tags-any"].contains(key) {
+                let found = wanted.flatMap { $0.split(separator: ",") }.map {
+                    resource.list("tags").contains(.text($0))
+                }
+                return (key.hasSuffix("any") ? found.contains(true) : !found.contains(false)) != key.hasPrefix("not")
+            }
+            guard let value = resource[key] else { return true }
+            if value == true || value == false { return wanted.contains { $0.lowercased() == value.text } }
+            guard key == "fixed_ips" else { return value.items.contains { wanted.contains($0.text ?? "") } }
+            return Dictionary(grouping: wanted) { String($0.prefix { $0 != "=" }) }.allSatisfy { name, pairs in
+                value.items.contains { pairs.contains("\(name)=\($0.string(name))") }
+            }
+        }
+    }
+
+    /// Lists have one page. Some clients ask for the resources behind its last one all the same.
+    private func page(_ all: [Value], of kind: Resource) -> Value {
+        [kind.plural: .array(all.filter { $0.id > query["marker"]?.first ?? "" }.map(selected))]
+    }
+
+    private func selected(_ resource: Value) -> Value {
+        query["fields"].map { fields in Value(.object(resource.members.filter { fields.contains($0.key) })) }
+            ?? resource
+    }
+}

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Agent
+import Machines
+import Store
+import Topology
+
+/// Moves a port to this host when its machine sends the first frame at the port's `next` interface.
+final class ArrivalService: NodeService {
+    private let context: NodeContext
+    private let news = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
+
+    init(_ context: NodeContext) { self.context = context }
+
+    func handle(_ event: NodeEvent) { if case .machineSeen = event { news.continuation.yield() } }
+
+    func run() async {
+        // Flows carry the later frames, so an arrival is remembered until it is stored.
+        var arrived: [PortPath: HostInterface] = [:]
+        for await _ in news.stream {
+            for path in context.agent.machines.takeArrivals() {
+                arrived[path] = context.replica.state.topology.ports[path]?.next
+            }
+            for (path, place) in arrived {
+                do {
+                    try await move(path, to: place)
+                    arrived[path] = nil
+                } catch {
+                    try? await Task.sleep(for: .milliseconds(200))
+                    news.continuation.yield()
+                }
+            }
+        }
+    }
+
+    private func move(_ path: PortPath, to place: HostInterface) async throws {
+        let hasMoved = try await context.replica.edit(readsFirst: false) { edit in
+            guard var port = edit.base.ports[path], port.next == place, place.host == context.name else { return false }
+            port.advance()
+            edit.put(port)
+            return true
+        }
+        if hasMoved { context.say("\(path) moved here with its machine") }
+    }
+}

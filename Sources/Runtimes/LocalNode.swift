@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Fields
+import Machines
+import Topology
+
+/// The node of this host, as plugins call it.
+struct LocalNode {
+    let client: APIClient
+
+    /// - Parameter socket: `nil`: `SELVAGE_SOCKET`, or the service's.
+    init(socket: String? = nil) {
+        client = APIClient(.socket(socket ?? environment("SELVAGE_SOCKET") ?? "/run/selvage.sock"), timeoutSeconds: 20)
+    }
+
+    /// Waits out a restart of the node or an election, but not so long that runtimes give up.
+    func connect(_ interface: String, _ request: InterfaceRequest) async throws -> GuestSettings {
+        let deadline = ContinuousClock.now + .seconds(5)
+        while true {
+            do {
+                let answer = try await client.call(
+                    "PUT", "/v1/interfaces/\(percentEncoded(interface))", body: request.value(.api).json)
+                return try Self.settings(Value(json: answer.body))
+            } catch  where Self.isTemporary(error) && ContinuousClock.now < deadline {
+                try await Task.sleep(for: .milliseconds(200))
+            }
+        }
+    }
+
+    /// Succeeds without the node too: it collects the port when it is back.
+    func release(_ interface: String) async throws {
+        do { try await client.call("DELETE", "/v1/interfaces/\(percentEncoded(interface))") } catch
+            where Self.isTemporary(error)
+        {}
+    }
+
+    func interfaces() async throws -> [GuestSettings] {
+        try Value(json: await client.call("GET", "/v1/interfaces", query: [("stale", "true")]).body).items.map(
+            Self.settings)
+    }
+
+    func bridge(_ name: String) async throws -> Value {
+        guard let path = DevicePath(name) else {
+            throw MachineError(.invalid, "bridge \(name)", "isn't valid", "write tenant/bridge")
+        }
+        return try Value(json: await client.call("GET", "/v1/bridges/\(path)").body)
+    }
+
+    private static func settings(_ value: Value) throws -> GuestSettings {
+        try GuestSettings(checking: value, as: "the node's answer")
+    }
+
+    static func isTemporary(_ error: any Error) -> Bool {
+        error is ClientError || (error as? APIRefusal)?.status == 503
+    }
+}

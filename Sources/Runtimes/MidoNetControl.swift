@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+import Glibc
+import Machines
+
+/// `mm-ctl`, which libvirt and Nova call for interfaces of MidoNet's port type.
+enum MidoNetControl {
+    private static let usage = """
+        USAGE: mm-ctl --bind-port PORT INTERFACE
+               mm-ctl --unbind-port PORT
+
+        Connects a machine of this host to a Selvage port. PORT is the port's uuid, or tenant/bridge/port.
+        A port that is in use on another host moves when the machine sends its first frame here.
+        """
+
+    static func run(_ arguments: [String]) async -> Int32 {
+        let node = LocalNode()
+        do {
+            switch (arguments.first, arguments.count) {
+            case ("--bind-port", 3):
+                var request = InterfaceRequest.blank
+                // The binding ends with its interface: the next vnet0 may be another tenant's.
+                (request.port, request.migrates, request.keep) = (arguments[1], true, 0)
+                _ = try await node.connect(arguments[2], request)
+            case ("--unbind-port", 2):
+                do {
+                    for own in try await node.interfaces()
+                    where own.port == arguments[1] || own.uuid == arguments[1].lowercased() {
+                        try await node.release(own.interface)
+                    }
+                } catch  where LocalNode.isTemporary(error) {}
+            case ("--help", 1), ("-h", 1): print(usage)
+            default: return fail(usage, status: 64)
+            }
+            return 0
+        } catch { return fail(message(error), status: 1) }
+    }
+
+    private static func fail(_ text: String, status: Int32) -> Int32 {
+        _ = write(STDERR_FILENO, text + "\n", text.utf8.count + 1)
+        return status
+    }
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+import Linux
+import Machines
+import Netlink
+import Synchronization
+import Wire
+
+/// The veth pair of a container. Its names follow from the runtime's ids, so that every call finds it without a record.
+package struct Veth: Sendable {
+    /// The end that is bound to a port.
+    let name: String
+    /// The other end, while it is on the host. Docker moves it into the container, and back when the container ends.
+    var spare: String { "sc" + name.dropFirst(2) }
+
+    init(for ids: String...) { name = "sv" + shortHash(ids.joined(separator: "/"), 13) }
+
+    /// `nil` for interfaces of others.
+    package init?(named name: String) {
+        guard name.count == 15, name.hasPrefix("sv"), name.dropFirst(2).allSatisfy(\.isHexDigit) else { return nil }
+        self.name = name
+    }
+
+    /// The pairs of containers that Docker is starting, and until when they count as present.
+    private static let starting = Mutex<[String: ContinuousClock.Instant]>([:])
+
+    /// Whether any interface leads to a machine, or is about to.
+    package static func isPresent(_ interface: String) -> Bool {
+        guard let veth = Veth(named: interface) else { return interfaceExists(interface) }
+        return veth.isInContainer || starting.withLock { $0[interface].map { $0 > .now } ?? false }
+    }
+
+    var isInContainer: Bool { interfaceExists(name) && !interfaceExists(spare) }
+
+    /// Keeps the pair's port from looking left over for a minute, or until ``remove()``.
+    func expect() {
+        Self.starting.withLock {
+            $0 = $0.filter { $0.value > .now }
+            $0[name] = .now + .seconds(60)
+        }
+    }
+
+    /// Makes a pair whose first end has no part in the host's own network.
+    package static func add(
+        _ name: String, peer: String, in namespace: NetworkNamespace? = nil, mtu: Int = 1500, mac: MACAddress? = nil
+    ) throws {
+        let namespace = try namespace ?? .open("/proc/thread-self/ns/net")
+        try withExtendedLifetime(namespace) {
+            try RouteNetlink().addVeth(
+                name, mtu: mtu, peer: peer, peerNamespace: namespace.descriptor.number, peerMAC: mac)
+        }
+        setSysctl("net/ipv6/conf/\(name)/disable_ipv6", "1")
+        // On an interface without addresses this drops all IPv4, also after its port was deleted.
+        setSysctl("net/ipv4/conf/\(name)/rp_filter", "1")
+    }
+
+    /// Removes the pair, if it exists.
+    package func remove() {
+        try? RouteNetlink().remove(name)
+        Self.starting.withLock { $0[name] = nil }
+    }
+}

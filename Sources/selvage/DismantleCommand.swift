@@ -1,0 +1,13 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Founding
+import Node
+
+/// `selvage dismantle`: for the package's removal.
+struct DismantleCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "dismantle", abstract: "Remove what a stopped node leaves in the kernel. Its files stay.",
+        shouldDisplay: false)
+
+    func run() throws { try Node.dismantle(NodeDirectory(NodeDirectory.standard)) }
+}
