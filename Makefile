@@ -8,6 +8,9 @@ BIN = .build/$(CONFIG)/selvage
 # Set where the binary is there and must not be built: by CI, and where `sudo make install` doesn't find the compiler.
 BUILT ?= $(if $(shell command -v swift),,$(wildcard $(BIN)))
 PREFIX ?= /usr/local
+UNIT ?= Packaging/selvage.service.in
+# The binary's other names and places, below PREFIX.
+PLUGINS = bin/mm-ctl lib/cni/selvage libexec/netavark/selvage
 FUZZ_SECONDS ?= 60
 SEEDS ?= $(if $(DEPTH),20000,500)
 FLOW_SEEDS ?= $(if $(DEPTH),1000,30)
@@ -20,7 +23,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade operation examples kernel guests bench fuzz install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -36,7 +39,7 @@ test: setup-test     ## everything that CI runs: lint, unit, sim, floors, cluste
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and an upgrade from the last release: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples floors unit kernel guests upgrade operation
+	$(MAKE) DEPTH=full lint build sim cluster examples floors unit kernel guests upgrade operation integrations
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -77,6 +80,7 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN)) $(DEPTH)
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
@@ -90,6 +94,11 @@ operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard
 	/usr/bin/python3 Tests/Cluster/wireguard.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/busy.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/year.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
+
+integrations: build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
+	@.ci/setup integrations
+	for part in $(or $(PART),podman cri docker libvirt lxd openstack); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
+	$(if $(PART),,/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)")
 
 kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode Linux
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }
@@ -111,20 +120,27 @@ fuzz: setup-build    ## any bytes into any parser, for FUZZ_SECONDS (60)
 	SWIFT_BACKTRACE=enable=no .build-fuzz/release/selvage-fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=4096 \
 		-artifact_prefix=.build-fuzz/ .build-fuzz/corpus Tests/Fuzz/Corpus
 
-install: build       ## binary and completions under PREFIX, a systemd unit in /usr/lib/systemd/system, /etc/selvage; all below DESTDIR
+deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
+	@.ci/setup deb
+	@Packaging/deb $(BIN) .build/deb
+
+install: build       ## binary, plugins and completions under PREFIX, a systemd unit in /usr/lib/systemd/system, /etc/selvage; all below DESTDIR
 	install -D -m 755 $(BIN) $(DESTDIR)$(PREFIX)/bin/selvage
 	strip --strip-debug $(DESTDIR)$(PREFIX)/bin/selvage
+	cd $(DESTDIR)$(PREFIX) && for link in $(PLUGINS); do install -d $${link%/*} && ln -sfr bin/selvage $$link || exit; done
+	echo unix:///run/selvage.sock | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/docker/plugins/selvage.spec
 	install -d $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions \
 		$(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d $(DESTDIR)/etc/selvage
 	$(BIN) --generate-completion-script bash >$(DESTDIR)$(PREFIX)/share/bash-completion/completions/selvage
 	$(BIN) --generate-completion-script zsh >$(DESTDIR)$(PREFIX)/share/zsh/site-functions/_selvage
 	$(BIN) --generate-completion-script fish >$(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/selvage.fish
-	sed 's|@PREFIX@|$(PREFIX)|' .ci/selvage.service.in | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/systemd/system/selvage.service
-	[ -e $(DESTDIR)/etc/selvage/node.env ] || install -m 644 .ci/node.env $(DESTDIR)/etc/selvage/
+	sed 's|@PREFIX@|$(PREFIX)|' $(UNIT) | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/systemd/system/selvage.service
+	[ -e $(DESTDIR)/etc/selvage/node.env ] || install -m 644 Packaging/node.env $(DESTDIR)/etc/selvage/
 	@echo "Next: selvage cluster init --address ADDRESS, or selvage cluster join; see docs/first-cluster.md"
 
 uninstall:           ## remove what install made, except /etc/selvage; a node's files stay
-	rm -f $(DESTDIR)/usr/lib/systemd/system/selvage.service $(addprefix $(DESTDIR)$(PREFIX)/,bin/selvage \
+	rm -f $(DESTDIR)/usr/lib/systemd/system/selvage.service $(DESTDIR)/usr/lib/docker/plugins/selvage.spec
+	rm -f $(addprefix $(DESTDIR)$(PREFIX)/,bin/selvage $(PLUGINS) \
 		share/bash-completion/completions/selvage share/zsh/site-functions/_selvage share/fish/vendor_completions.d/selvage.fish)
 
 clean:               ## remove what was built

@@ -46,20 +46,21 @@ def blocks(text):
 class Server:
     """A freshly booted server. Commands run in a clone of the repository, which has the built binary."""
 
-    def __init__(self, binary, address):
+    def __init__(self, binary, address, root="/", options=()):
+        """`root` has the system's files; `options` are for systemd-nspawn."""
         work = tempfile.mkdtemp(dir=os.environ["SELVAGE_ISOLATED"])
         self.name, self.network = os.path.basename(work).replace("_", "x"), Place()
         self.network.cable("eth0", None, self.name)
         self.network.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
         # The mount is private: outside, the directory stays empty, and nothing that is removed is this machine's.
-        subprocess.run(f"ip link set {self.name} master switch up && cd {work} && mkdir root clone && mount --bind -o ro / root && "
-                       f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/cluster-examples clone", shell=True, check=True)
+        subprocess.run(f"ip link set {self.name} master switch up && cd {work} && mkdir root clone && mount --bind -o ro {root} root && "
+                       f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/Packaging {ROOT}/docs {ROOT}/README.md {ROOT}/cluster-examples clone", shell=True, check=True)
         enter = "".join(f"mkdir -p {group}; echo 0 >{group}/cgroup.procs; " for group in control_groups("/".join(work.split("/")[-2:])))
         self.process = subprocess.Popen(
             ["sh", "-ec", enter + 'exec "$@"', "boot",
              "systemd-nspawn", "--quiet", f"--directory={work}/root", f"--machine={self.name}", "--volatile=overlay", "--boot",
              "--register=no", "--link-journal=no", "--keep-unit", "--capability=all", f"--network-namespace-path=/proc/{self.network.process.pid}/ns/net",
-             f"--bind={work}/clone:/opt/clone", f"--bind-ro={binary}:/opt/clone/.build/release/selvage", "--", "--unit=basic.target"],
+             f"--bind={work}/clone:/opt/clone", f"--bind-ro={binary}:/opt/clone/.build/release/selvage", *options, "--", "--unit=basic.target"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_NSPAWN_LOCK": "0"})
         wait_for(lambda: self.init and self.run("systemctl is-active basic.target"), 60, "the boot")
 
@@ -67,9 +68,9 @@ class Server:
     def init(self):
         return subprocess.run(["pgrep", "-P", str(self.process.pid), "-x", "systemd"], capture_output=True, text=True).stdout.strip()
 
-    def run(self, command, text=""):
+    def run(self, command, text="", timeout=120):
         done = subprocess.run(["nsenter", "--all", "--target", self.init, "bash", "-ec", f"cd /opt/clone; {command}"],
-                              input=text, capture_output=True, text=True, timeout=120,
+                              input=text, capture_output=True, text=True, timeout=timeout,
                               env={"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "BUILT": "1"})
         if done.returncode:
             raise Refused(done.returncode, f"{command}\n{done.stderr}{done.stdout}")

@@ -6,7 +6,7 @@ binary=$(realpath "$1") here=$(cd "$(dirname "$0")/../.." && pwd) unit=${2:-}
 [ "$(id -u)" = 0 ] || { echo "skipped: a container with systemd needs root"; exit 0; }
 work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 mkdir "$work/units" "$work/data"
-sed "s|@PREFIX@/bin/selvage|/opt/test/selvage|" "${unit:-$here/.ci/selvage.service.in}" >"$work/units/selvage.service"
+sed "s|@PREFIX@/bin/selvage|/opt/test/selvage|" "${unit:-$here/Packaging/selvage.service.in}" >"$work/units/selvage.service"
 cp "$binary" "$work/selvage"; cp "$here/Tests/Lab/eventually.sh" "$work/"
 cat >"$work/units/test.target" <<'UNIT'
 [Unit]
