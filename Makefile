@@ -80,7 +80,7 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN)) $(DEPTH)
+	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
@@ -95,8 +95,9 @@ operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard
 	/usr/bin/python3 Tests/Cluster/busy.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/year.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
 
-integrations: build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
+integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
 	@.ci/setup integrations
+	lintian --allow-root .build/deb/*.deb
 	for part in $(or $(PART),podman cri docker libvirt lxd openstack); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
 	$(if $(PART),,/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)")
 

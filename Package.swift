@@ -223,6 +223,8 @@ let package = Package(
         tests("Health", ["Wire", "Topology", "FlowTables"]),
         tests("Gateway", ["Wire", "Topology", "Manifest", "Netlink", "Linux", "CLinux"]),
         tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
+        tests("Machines", ["Wire", "Fields", "Topology"]),
+        tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
         tests("Command", ["API"]),
         tests("Node", ["Topology", "Founding", "TLS"]),
         tests(
@@ -257,7 +259,8 @@ if let fuzzer {
             name: "selvage-fuzz",
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
-                "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "TestSupport",
+                "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "Machines", "Neutron",
+                "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"),
             ],
             path: "Tests/Fuzz", exclude: ["Corpus"],

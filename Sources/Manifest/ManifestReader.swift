@@ -92,7 +92,8 @@ package struct ManifestReader {
     }
 
     private mutating func readTenant(_ tenant: String, _ value: Value) {
-        tenants.insert(tenant)
+        // A manifest has only the limits of Neutron's tenant.
+        if tenant != NeutronResource.tenant { tenants.insert(tenant) }
         let (kinds, inline) = (ObjectKind.sections(.ofTenant), ObjectKind.all.filter { $0.layout == .inTenant })
         refuseEmpty(value, tenant, tenant, losing: endangered.keys.count { $0.tenant == tenant })
         for member in yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames)) {

@@ -98,8 +98,11 @@ extension Session {
 
     mutating func settlePort(_ port: inout Value, _ given: Value, _ old: Value?) throws {
         let network = try find(.network, port.string("network_id"))
+        let keepsSubnets = port.string("device_owner") == DeviceOwner.interface && port.subnets == old?.subnets
         if port.isServicePort || old?.isServicePort == true,
-            ["device_id", "device_owner", "fixed_ips"].contains(where: { port[$0] != old?[$0] })
+            (["device_id", "device_owner"] + (keepsSubnets ? [] : ["fixed_ips"])).contains(where: {
+                port[$0] != old?[$0]
+            })
         {
             throw NeutronError.invalid("ports of routers and floating addresses are changed by their own requests")
         }

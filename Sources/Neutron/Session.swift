@@ -131,7 +131,11 @@ struct Session {
             drop(.rule, "security_group_id")
             drop(.rule, "remote_group_id")
         case .network:
-            try refuse(if: .port) { $0.string("network_id") == id }
+            // Clients look for these words.
+            if let port = cloud.all(.port, "network_id", id).first {
+                throw NeutronError(
+                    409, "NetworkInUse", "There are one or more ports still in use on the network, such as \(port.id)")
+            }
             drop(.subnet, "network_id")
         case .subnet:
             try refuse(if: .port) { $0.subnets.contains(id) && ($0.router != nil || !resource.isAutoconfigured) }

@@ -17,12 +17,14 @@ def play(name):
         if language:
             servers["n1"].run("cat >" + {"yaml": "network.yaml", "ini": "/etc/selvage/node.env"}[language], text)
             continue
-        lines = re.findall(r"^(\w*)\$ (.*)", text, re.MULTILINE) or [(host, line) for line in text.splitlines() if line for host in servers]
+        lines = re.findall(r"^(\w*)\$ (.*)", text, re.MULTILINE)
+        if not lines:
+            with ThreadPoolExecutor() as pool:
+                list(pool.map(lambda server: server.run(text.replace("sudo ", "")), servers.values()))
         for host, line in lines:
-            # The servers have no route to a package mirror, and commands run as root.
-            output = servers[host or "n1"].run(line.replace("TOKEN", token).replace("sudo ", "").replace("apt install", "dpkg --status"))
+            output = servers[host or "n1"].run(line.replace("TOKEN", token))
             token = output if "cluster token" in line else token
-        check(f"{name}: {lines[0][1].split('#')[0].strip()} ...")
+        check(f"{name}: {text.splitlines()[0].split('#')[0].strip()} ...")
 
 
 isolate()
@@ -42,7 +44,7 @@ for server in servers.values():
 refused("without a node the service fails", "failed", 1, lambda: n1.run("systemctl start selvage"))
 check("and says why", wait_for(lambda: "cluster init" in n1.run("systemctl status selvage || true"), 10, "the reason"))
 for server in servers.values():
-    server.run("make uninstall")
+    server.run("dpkg --purge selvage")
 
 machine = n1.machine("10.0.1.11")
 servers["n2"].machine("10.0.1.12")
@@ -50,4 +52,5 @@ play("docs/first-cluster.md")
 check("the machines reach each other", reaches(machine, "10.0.1.12"))
 n1.run("systemctl restart selvage")
 check("also with the options of the page", reaches(machine, "10.0.1.12") and "--threads 2" in n1.run("pgrep -a selvage"))
+check("make uninstall leaves nothing below /usr", not n1.run("make -s uninstall; find /usr/local/{bin,lib/cni,libexec,share} /usr/lib/{docker,systemd} -name '*selvage*'"))
 finish()

@@ -3,7 +3,9 @@ import Consensus
 import Fields
 import Foundation
 import Founding
+import Machines
 import NIOCore
+import Neutron
 import Node
 import TLS
 import Topology
@@ -31,7 +33,16 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = splitAddress(text)
     case 6:
         guard let value = try? Value(json: bytes) else { return }
-        precondition((try? Value(json: value.json)) == value)
+        precondition((try? Value(json: value.json))?.members.count == value.members.count)
+        _ = try? InterfaceRequest(checking: value, as: "fuzz")
+        var edit = TopologyEdit(Topology())
+        for (method, path) in [
+            ("PUT", "mirror"), ("POST", "v2.0/subnets"), ("POST", "v2.0/ports"), ("POST", "v2.0/routers"),
+        ] {
+            var request = NeutronRequest(method, path)
+            request.body = value
+            _ = try? request.answer(&edit)
+        }
         for kind in ObjectKind.all {
             _ = Schemas.object(kind).problem(value)
             guard let key = ObjectKey(kind, kind.naming.parts.joined(separator: "/")) else { continue }

@@ -16,7 +16,16 @@ import Wire
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/StoreTests/Fixtures/objects.yaml").topology
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
-        topology.ports[try #require(PortPath("plain/quiet/b"))]?.owner = "cni"
+        // Fields and kinds that manifests don't have.
+        let container: Value = [
+            "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60),
+            "next": ["host": "h2", "interface": "sv1"],
+            "published": [["protocol": "udp", "address": "192.0.2.1", "port": .integer(53), "target": .integer(5353)]],
+        ]
+        let key = try #require(ObjectKey(Port.kind, "plain/quiet/b"))
+        topology[key] = TopologyObject(key, from: container, Reading(.api), in: topology)
+        let resource = try NeutronResource(name: "state", ["serial": .integer(1)])
+        topology[resource.key] = TopologyObject(resource)
         self.topology = topology
     }
 
@@ -131,7 +140,9 @@ import Wire
             if path.last?.access == .operatorsSet {
                 #expect(new.reservedChange(from: old) ?? old.reservedChange(from: new) != nil, note)
             }
-            guard old.content.manager == new.content.manager else { continue }
+            guard old.content.manager == nil, new.content.manager == nil,
+                !["next", "keep", "published"].contains(path[0].name)
+            else { continue }
             let plan = Plan(from: topology, to: changed, tenants: [], others: [new.key])
             #expect(plan.items.count == 1 && plan.items[0].changes.contains { !$0.hasPrefix("order") }, note)
         }

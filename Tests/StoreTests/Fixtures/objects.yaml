@@ -20,8 +20,8 @@ tenants:
     pools: { empty: {} }
     chains: { nothing: [] }
     bridges:
-      quiet: { ports: [a, b] }
-      off: { enabled: false, subnet: [10.1.0.0/16, "fd01::/64"] }
+      quiet: { ports: { a: { uuid: 7f7e8a30-1111-4222-8333-000000000001 }, b: {} } }
+      off: { enabled: false, subnet: [10.1.0.0/16, "fd01::/64"], assign: 10.1.2.1-10.1.2.99 }
     routers:
       idle: {}
       stopped: { enabled: false }
