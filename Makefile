@@ -123,6 +123,7 @@ fuzz: setup-build    ## any bytes into any parser, for FUZZ_SECONDS (60)
 
 deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
 	@.ci/setup deb
+	@rm -f .build/deb/*.deb
 	@Packaging/deb $(BIN) .build/deb
 
 install: build       ## binary, plugins and completions under PREFIX, a systemd unit in /usr/lib/systemd/system, /etc/selvage; all below DESTDIR

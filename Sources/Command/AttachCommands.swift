@@ -17,7 +17,8 @@ struct AttachCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @Argument(help: "The bridge, as tenant/bridge.") var bridge: String
     @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
-    @Option(help: "A security group for the host's port; may be repeated.") var security: [String] = []
+    @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
+        []
 
     func perform() async throws {
         let leg = try HostLeg(named: bridge)

@@ -66,6 +66,7 @@ struct BindCommand: ReportingCommand {
         let answer = try await Binding.change(port, client, waiting.query) { resource in
             let place: Value = ["host": .string(host), "interface": .string(interface)]
             waits = onFirstFrame && resource["host"]?.text ?? host != host
+            if resource["host"]?.text != host { resource["published"] = nil }
             resource = resource.merging(waits ? ["next": place] : place).merging(["keep": .null])
             if !waits { resource["next"] = nil }
         }

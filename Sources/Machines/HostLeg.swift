@@ -85,7 +85,7 @@ package struct HostLeg: Sendable {
 }
 
 extension Port {
-    package var concernsLegs: Bool { owner == HostLeg.owner || !published.isEmpty }
+    package var concernsLegs: Bool { owner == HostLeg.owner || !published.isEmpty || vxlan != nil }
 }
 
 extension IPAddress {

@@ -12,6 +12,11 @@ extension TopologyEdit {
         var port: Port
         if let name = request.port {
             port = try topology.port(named: name)
+            if port.endsWithInterface, request.keep != nil, port.binding != place {
+                throw MachineError(
+                    .inUse, port.path, "belongs to \(port.owner ?? ""), and would end with the interface",
+                    "give it a uuid, or no owner")
+            }
             // Hypervisors reuse names such as vnet0.
             if topology.port(at: place)?.path != port.path { release(place) }
             if let bound = port.binding, bound != place {
@@ -84,6 +89,7 @@ extension TopologyEdit {
         // The ARP caches of neighbors stay right when the address goes to another container.
         port.mac = request.mac ?? Port.derivedMAC(of: "\(bridge.path) \(port.addresses[0].address)")
         (port.owner, port.security, port.quality) = (request.owner, request.security, request.quality)
+        if let same, same.owner == HostLeg.owner, port.security.isEmpty { port.security = same.security }
         return port
     }
 

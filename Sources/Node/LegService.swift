@@ -20,6 +20,7 @@ final class LegService: NodeService {
         var revision: UInt64?
         /// The ports that legs and rules were made for; `nil` before the first update, and after a failure.
         var ports: [Port]?
+        var mtus: [Int] = []
         /// Exists while there are legs.
         var monitor: RuleMonitor?
     }
@@ -44,7 +45,12 @@ final class LegService: NodeService {
             let legs = ports.compactMap(HostLeg.init)
             let isFlushed =
                 installed.monitor?.authors().isEmpty == false && (try? Self.nft("list table \(HostLeg.table)")) == nil
-            guard ports != installed.ports || isFlushed || !legs.allSatisfy({ interfaceExists($0.interface) }) else {
+            let mtus = legs.isEmpty ? [] : ports.compactMap { topology.bridges[$0.path.device].map(topology.mtu) }
+            defer { installed.mtus = mtus }
+            guard
+                ports != installed.ports || mtus != installed.mtus || isFlushed
+                    || !legs.allSatisfy({ interfaceExists($0.interface) })
+            else {
                 return [:]
             }
             let rules = Result {

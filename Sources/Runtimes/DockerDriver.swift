@@ -38,7 +38,11 @@ package struct DockerDriver: Sendable {
         case "NetworkDriver.CreateNetwork":
             let pools = body[at: "IPv4Data"].items + body[at: "IPv6Data"].items
             let misplaced = body[at: "Options", "com.docker.network.generic"].members.contains {
-                !$0.key.contains(".") && $0.key != "bridge"
+                !$0.key.hasPrefix("com.docker.") && $0.key != "bridge"
+            }
+            if body[at: "Options", "com.docker.network.internal"] == true {
+                throw MachineError(
+                    .invalid, "--internal", "isn't supported", "use a bridge without a router, or security groups")
             }
             guard pools.allSatisfy({ $0[at: "AddressSpace"] == Self.addressSpace }), !misplaced else {
                 throw Self.usage

@@ -14,8 +14,8 @@ struct LocalNode {
     }
 
     /// Waits out a restart of the node or an election, but not so long that runtimes give up.
-    func connect(_ interface: String, _ request: InterfaceRequest) async throws -> GuestSettings {
-        let deadline = ContinuousClock.now + .seconds(5)
+    func connect(_ interface: String, _ request: InterfaceRequest, seconds: Int = 5) async throws -> GuestSettings {
+        let deadline = ContinuousClock.now + .seconds(seconds)
         while true {
             do {
                 let answer = try await client.call(

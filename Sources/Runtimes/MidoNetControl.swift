@@ -20,7 +20,8 @@ enum MidoNetControl {
                 var request = InterfaceRequest.blank
                 // The binding ends with its interface: the next vnet0 may be another tenant's.
                 (request.port, request.migrates, request.keep) = (arguments[1], true, 0)
-                _ = try await node.connect(arguments[2], request)
+                // After a power cut, guests start before the other nodes are back.
+                _ = try await node.connect(arguments[2], request, seconds: 120)
             case ("--unbind-port", 2):
                 do {
                     for own in try await node.interfaces()

@@ -9,5 +9,8 @@ struct DismantleCommand: ParsableCommand {
         commandName: "dismantle", abstract: "Remove what a stopped node leaves in the kernel. Its files stay.",
         shouldDisplay: false)
 
-    func run() throws { try Node.dismantle(NodeDirectory(NodeDirectory.standard)) }
+    @Option(help: "Directory of the node.") var data = NodeDirectory.standard
+    @Argument(parsing: .allUnrecognized, help: "The node's other options, which are ignored.") var others: [String] = []
+
+    func run() throws { try Node.dismantle(NodeDirectory(data)) }
 }

@@ -3,6 +3,7 @@
 import os
 import re
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 from checks import check, finish, refused
@@ -19,8 +20,11 @@ def play(name):
             continue
         lines = re.findall(r"^(\w*)\$ (.*)", text, re.MULTILINE)
         if not lines:
+            # The servers share the package's directory.
+            build, everywhere = text.split("\n", 1) if text.startswith("make deb") else ("", text)
+            servers["n1"].run(build)
             with ThreadPoolExecutor() as pool:
-                list(pool.map(lambda server: server.run(text.replace("sudo ", "")), servers.values()))
+                list(pool.map(lambda server: server.run("rm -f /var/lib/man-db/auto-update; " + everywhere.replace("sudo ", "")), servers.values()))
         for host, line in lines:
             output = servers[host or "n1"].run(line.replace("TOKEN", token))
             token = output if "cluster token" in line else token
@@ -28,8 +32,9 @@ def play(name):
 
 
 isolate()
+packages = [f"--bind={tempfile.mkdtemp(dir=os.environ['SELVAGE_ISOLATED'])}:/opt/clone/.build/deb"]
 with ThreadPoolExecutor() as pool:
-    servers = dict(zip(["n1", "n2", "n3"], pool.map(lambda number: Server(os.path.abspath(sys.argv[1]), f"192.0.2.{number}"), [1, 2, 3])))
+    servers = dict(zip(["n1", "n2", "n3"], pool.map(lambda number: Server(os.path.abspath(sys.argv[1]), f"192.0.2.{number}", options=packages), [1, 2, 3])))
 n1 = servers["n1"]
 play("README.md")
 exposure = re.search(r"level for \S+ ([\d.]+)", n1.run("systemd-analyze security --offline=true /usr/lib/systemd/system/selvage.service"))[1]

@@ -53,7 +53,7 @@ def start(numbers):
 
 
 expected = start(many)
-check("50 start at once on two hosts, each at its own port", bound() == expected and "not bound" not in n3.run("selvage status"))
+check("50 start at once on two hosts, each at its own port", bound() == expected and "not bound" not in n3.run("selvage status --host n1; selvage status --host n2"))
 n1.run("systemctl stop selvage; virsh destroy vm20; systemctl start selvage")
 check("one that ended while the node was away is unbound", wait_for(lambda: set(expected) - set(bound()) == {"vm20"}, 30, "the unbinding"))
 check("it starts again", expected | start([20]) == bound())

@@ -49,6 +49,8 @@ def traffic(way):
     n2.run("selvage attach provider/outside --address 203.0.113.254")
     wait_for(lambda: pings(n1, "203.0.113.254", "vm"), 20, "the new address")
     refused(f"{way}: and again when the rule is gone", "100% packet loss", 1, lambda: pings(n2, floating))
+    tagged = create("network", "tagged --provider-network-type vlan --provider-physical-network provider/outside --provider-segment 7")
+    check(f"{way}: a network is a VLAN of a bridge", json.loads(n1.run(f"selvage get port provider/outside/{tagged['id']} --json"))["vlan"] == 7)
     return public["id"]
 
 
@@ -61,8 +63,8 @@ def tempest(way, public, suites):
     modules = " ".join(f"tempest.api.network.test_{name}" for name in suites)
     report = n1.run(f"""cd /srv; cp tempest.conf run.conf; echo public_network_id = {public} >>run.conf
         TEMPEST_CONFIG_DIR=/srv TEMPEST_CONFIG=run.conf python3 -W ignore -m unittest {modules} 2>&1""", timeout=1500)
-    count = int(re.search(r"Ran (\d+)", report)[1])
-    check(f"{way}: tempest ran {count} tests: {report.splitlines()[-1]}", count > 100)
+    count = int(re.search(r"Ran (\d+)", report)[1]) - sum(map(int, re.findall(r"skipped=(\d+)", report)))
+    check(f"{way}: tempest passed {count} tests: {report.splitlines()[-1]}", count > 100)
     check(f"{way}: they left no object", objects() == before)
 
 
@@ -74,7 +76,7 @@ def node():
 
 def server():
     key = n1.run(f"echo {KEYSTONE} >/srv/openrc; selvage cluster keys create neutron --role operator")
-    n1.run(f"{INSTALL} /opt/deb/python3-* </dev/null; cat >/srv/ml2.ini", documented("openstack.md", "ini").replace("KEY", key))
+    n1.run(f"{INSTALL} /opt/deb/python3-* </dev/null; cp /var/lib/selvage/authorities.pem /etc/neutron; cat >/srv/ml2.ini", documented("openstack.md", "ini").replace("KEY", key))
     # Neutron's migrations don't run on SQLite.
     n1.run("python3 -; systemd-run -u neutron neutron-server --config-file /srv/neutron.conf --config-file /srv/ml2.ini", """if True:
         import neutron.common.config, sqlalchemy
@@ -87,6 +89,7 @@ def server():
     tempest("server", traffic("server"), SUITES)
     trouble = n1.run("journalctl -u neutron -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")
     check(f"server: the cluster followed every change {trouble}", not trouble)
+    refused("server: a refusal reaches the user", "", 1, lambda: create("network", "bad --provider-network-type flat --provider-physical-network no/bridge"))
     each(lambda host: host.run("systemctl stop selvage"), hosts)
     late = create("network", "late")["id"]
     each(lambda host: host.run("systemctl start selvage"), hosts)

@@ -134,7 +134,8 @@ def life(runtime, hosts):
     do("remove", ["c0"])
     n1.run("systemctl start selvage")
     exactly("the port of one that ended while the node was away is collected", names[1:8])
-    check(f"{runtime.title}: apply leaves the ports alone", n2.run("selvage diff -", NETWORK) is not None)
+    n2.run("selvage apply -", NETWORK)
+    exactly("apply leaves the ports alone", names[1:8])
     do("remove", names[1:8])
     exactly("nothing is left", [])
 

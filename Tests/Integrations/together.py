@@ -31,7 +31,7 @@ class Guest:
         self.name = name
 
     def run(self, command, text="", timeout=600):
-        done = subprocess.run(["ssh", "-F", f"{os.environ['GUESTS']}/ssh_config", self.name, "bash -ec " + shlex.quote(command)],
+        done = subprocess.run(["ssh", "-F", f"{os.environ['GUESTS']}/ssh_config", "-oConnectTimeout=90", "-oServerAliveCountMax=30", self.name, "bash -ec " + shlex.quote(command)],
                               input=text, capture_output=True, text=True, timeout=timeout)
         if done.returncode:
             raise Refused(done.returncode, f"{command}\n{done.stderr}{done.stdout}")
@@ -87,7 +87,7 @@ for name, host, shell in ("Docker", n3, "docker exec -i client sh"), ("podman", 
     check(f"{name} reaches all by name, and the virtual address", wait_for(lambda: host.run(shell, PAGES + "; exit\n").split() == ["hello"] * 4, 120, "pages"))
 refused("the group lets nothing else in", "100% packet loss", 1, lambda: n3.run("docker exec client ping -c 3 -w 5 www"))
 count = while_talking(n3, "docker exec -i client", "vm1", lambda: n2.run("virsh migrate --live vm1 qemu+tcp://192.0.2.1/system tcp://192.0.2.1"))
-check(f"the guest migrates under a connection: {count} echoes", ports(n3)["vm1"]["host"] == "n1")
+check(f"the guest migrates under a connection: {count} echoes", ports(n3)["vm1"]["host"] == "n1" and "moved here" in n1.run("journalctl -u selvage"))
 n3.run("selvage attach acme/web; curl -sS -m 30 10.0.1.80; dpkg --purge selvage")
 check("purge takes the datapath along", not re.search(r"^(sel|sv)", n3.run("ip -brief link"), re.MULTILINE))
 finish()

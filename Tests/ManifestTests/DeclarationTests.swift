@@ -13,6 +13,9 @@ import Wire
     private let topology: Topology
     private var objects: [TopologyObject] { topology.keys.sorted().compactMap { topology[$0] } }
 
+    /// Only the API has these.
+    private static let bindingKeys = ["next", "keep", "published"]
+
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/StoreTests/Fixtures/objects.yaml").topology
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
@@ -118,7 +121,7 @@ import Wire
             var reader = ByteReader(out.bytes)
             #expect(try TopologyObject(from: &reader) == object && reader.isAtEnd, note)
             #expect(object.commandFormat >= kind.type.keys.format(of: json), note)
-            guard object.content.manager == nil else { continue }
+            guard object.content.manager == nil, Self.bindingKeys.allSatisfy({ json[$0] == nil }) else { continue }
             #expect(
                 read(object.key, try YAMLReader.parse(object.value(.manifest).yaml, file: "m"), .manifest) == object,
                 note)
@@ -141,7 +144,7 @@ import Wire
                 #expect(new.reservedChange(from: old) ?? old.reservedChange(from: new) != nil, note)
             }
             guard old.content.manager == nil, new.content.manager == nil,
-                !["next", "keep", "published"].contains(path[0].name)
+                !Self.bindingKeys.contains(path[0].name)
             else { continue }
             let plan = Plan(from: topology, to: changed, tenants: [], others: [new.key])
             #expect(plan.items.count == 1 && plan.items[0].changes.contains { !$0.hasPrefix("order") }, note)

@@ -99,7 +99,7 @@ import Wire
             Option.nameServers: bytes("10.0.1.53") + bytes("9.9.9.9"), Option.domain: Array("example.org".utf8),
             Option.search: [1, 97, 7] + Array("example".utf8) + [3] + Array("org".utf8) + [0, 1, 98, 0],
             Option.timeServers: bytes("10.0.1.123"), Option.lease: [0, 0, 28, 32], Option.renewal: [0, 0, 14, 16],
-            Option.rebinding: [0, 0, 24, 156], Option.mtu: [5, 220], Option.server: bytes("10.0.1.1"),
+            Option.rebinding: [0, 0, 24, 156], Option.mtu: [5, 170], Option.server: bytes("10.0.1.1"),
             Option.routes: [16, 10, 9] + bytes("10.0.1.9") + [0] + bytes("10.0.1.1"),
             Option.bootFile: Array("pxelinux.0".utf8), Option.hostName: Array("vm".utf8), 43: [1, 2],
             66: Array("tftp.example.org".utf8),

@@ -19,9 +19,13 @@ class MechanismDriver(api.MechanismDriver):
     connectivity = portbindings.CONNECTIVITY_L2
 
     def initialize(self):
+        mirror.check_options()
         for event in events.AFTER_CREATE, events.AFTER_DELETE:
             registry.subscribe(self._group_changed, resources.SECURITY_GROUP, event)
             registry.subscribe(self._rule_changed, resources.SECURITY_GROUP_RULE, event)
+
+    def supported_extensions(self, extensions):
+        return extensions - {"address-group", "rbac-address-group", "security-groups-remote-address-group", "stateful-security-group"}
 
     def get_workers(self):
         return [mirror.Comparison()]

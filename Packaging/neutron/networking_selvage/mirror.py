@@ -2,7 +2,9 @@
 
 An event only names what to copy: the resources are read anew. So events may come late, twice or not at all, and no journal is needed.
 """
+import collections
 import random
+import ssl
 import time
 
 import requests
@@ -21,20 +23,29 @@ cfg.CONF.register_opts([
     cfg.IntOpt("sync_interval", default=60, min=1, help="Seconds between comparisons of all resources."),
 ], "selvage")
 COLLECTIONS = "security_groups", "security_group_rules", "networks", "subnets", "routers", "ports", "floatingips"
+_failures = collections.Counter()
+
+
+def check_options():
+    """Ends the server's start where no request could succeed."""
+    for name in "nodes", "ca_file", "access_key":
+        if not cfg.CONF.selvage[name]:
+            raise cfg.RequiredOptError(name, cfg.OptGroup("selvage"))
+    ssl.create_default_context(cafile=cfg.CONF.selvage.ca_file)
 
 
 def _call(method, body=None):
     options = cfg.CONF.selvage
-    failure = requests.ConnectionError("[selvage] nodes isn't set")
-    for node in options.nodes:
+    for node in sorted(options.nodes, key=_failures.__getitem__):
         try:
-            answer = requests.request(method, f"https://{node}/neutron/mirror", json=body, verify=options.ca_file or True,
+            answer = requests.request(method, f"https://{node}/neutron/mirror", json=body, verify=options.ca_file,
                                       headers={"X-Auth-Token": options.access_key}, timeout=(2, 60))
             if answer.ok or answer.status_code == 412:
                 return answer
             failure = requests.HTTPError(f"{node}: {answer.text}")
         except requests.RequestException as error:
             failure = error
+        _failures[node] += 1
     raise failure
 
 
@@ -61,7 +72,7 @@ def copy(*scopes):
             time.sleep(random.uniform(0, 0.05 * attempt))
         LOG.warning("Other changes came in between; the next comparison catches up")
     except requests.RequestException as error:
-        LOG.warning("Selvage can't be updated; the next comparison catches up: %s", error)
+        LOG.error("Selvage can't be updated, and stays behind until this is mended: %s", error)
     return {}
 
 
