@@ -96,7 +96,8 @@ def upgrade(c, writer, new, old):
             c.ask(name, "cluster", "transfer", name)
             writer.goes_on(f"with {name} as leader")
     wait_for(lambda: len({n["version"] for n in c.status("n1")["nodes"]}) == 1, 20, "all nodes tell their version")
-    c.ask("n2", "cluster", "upgrade", "--yes")
+    # n2 leads, and n1 has had no reason to connect to the new n3.
+    c.ask("n1", "cluster", "upgrade", "--yes")
     writer.goes_on("when the upgrade is finished")
 
 

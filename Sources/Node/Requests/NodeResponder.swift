@@ -56,14 +56,19 @@ struct NodeResponder: NodeInterface {
         let before = replica.state.format
         if before < Transaction.format {
             let names = replica.state.nodes
-            // Ask every node something first: followers connect only on demand, so idle ones would count as down.
-            await withTaskGroup { group in
-                for id in names.keys where id != replica.id {
-                    group.addTask { _ = try? await context.ask(id, .digests) }
+            // Ask every node something: followers connect only on demand, so their connections prove nothing.
+            let silent = await withTaskGroup(of: [String].self) { group in
+                for (id, node) in names where id != replica.id {
+                    group.addTask {
+                        do { _ = try await context.ask(id, .digests) } catch StoreRefusal.remote {} catch {
+                            return [node.name]
+                        }
+                        return []
+                    }
                 }
+                return await group.reduce([], +).sorted()
             }
             let status = try await replica.status()
-            let silent = status.peers.filter { !$0.isConnected }.compactMap { names[$0.id]?.name }.sorted()
             if !silent.isEmpty, !force {
                 throw StoreRefusal.refused(
                     "\(silent.joined(separator: ", ")) can't be reached, and may return with the previous version",
@@ -71,7 +76,8 @@ struct NodeResponder: NodeInterface {
             }
             // The cluster's records show the version before until a node that restarts has found the leader.
             let restarted = status.peers.filter { peer in
-                peer.isConnected && peer.program != nil && names[peer.id].map { $0.version != peer.program } ?? false
+                peer.program != nil
+                    && names[peer.id].map { !silent.contains($0.name) && $0.version != peer.program } ?? false
             }
             if let peer = restarted.first {
                 throw StoreRefusal.refused(
