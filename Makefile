@@ -98,7 +98,7 @@ operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard
 integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
 	@.ci/setup integrations
 	lintian --allow-root .build/deb/*.deb
-	for part in $(or $(PART),podman cri docker libvirt lxd openstack); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
+	for part in $(or $(PART),podman cri docker libvirt lxd openstack together); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
 	$(if $(PART),,/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)")
 
 kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode Linux
