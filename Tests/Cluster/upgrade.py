@@ -29,7 +29,7 @@ class Writer(threading.Thread):
     """Makes ports by all nodes in turn until it is ended."""
 
     def __init__(self, cluster):
-        super().__init__()
+        super().__init__(daemon=True)
         self.cluster, self.written, self.unsure, self.ended = cluster, [], [], threading.Event()
         self.start()
 
