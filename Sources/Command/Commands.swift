@@ -19,6 +19,11 @@ package enum Commands {
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self
 
+    /// Runs the supervisor of a lab and exits, if the arguments name it. Call this before the first `await`.
+    package static func superviseLab(if arguments: ArraySlice<String>) {
+        if arguments.starts(with: ["lab", "supervise"]) { LabCommand.Supervise.main(Array(arguments.dropFirst(2))) }
+    }
+
     /// The message for arguments that begin with an unknown subcommand.
     package static func misspelling(in arguments: ArraySlice<String>, of command: any ParsableCommand.Type) -> String? {
         let known = command.configuration.subcommands

@@ -242,25 +242,14 @@ struct LabCommand: AsyncParsableCommand {
         }
     }
 
-    struct Supervise: AsyncParsableCommand {
+    /// Runs on the main thread, before any other starts: Swift's thread pool crashes until the lab has its own /proc.
+    struct Supervise: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "supervise", abstract: "Process 1 of a lab; lab up runs it.", shouldDisplay: false)
         @Option var directory: String
         @Option var file: String
         @Option var ready: Int32
 
-        mutating func run() async throws {
-            let (directory, file, ready) = (directory, file, ready)
-            // The supervisor blocks until nodes answer, and the answers arrive in tasks. A machine with one CPU has a
-            // single thread for tasks, so the supervisor needs its own.
-            let code = try await withCheckedThrowingContinuation { (done: CheckedContinuation<Int32, any Error>) in
-                do {
-                    _ = try NamedThread("sel-lab") {
-                        done.resume(returning: Supervisor.run(directory: directory, file: file, ready: ready))
-                    }
-                } catch { done.resume(throwing: error) }
-            }
-            throw ExitCode(code)
-        }
+        func run() throws { throw ExitCode(Supervisor.run(directory: directory, file: file, ready: ready)) }
     }
 }

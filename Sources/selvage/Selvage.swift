@@ -35,6 +35,7 @@ struct Selvage: AsyncParsableCommand {
             for number in [SIGTERM, SIGINT] { sigaddset(&signals, number) }
             sigprocmask(SIG_BLOCK, &signals, nil)
         }
+        Commands.superviseLab(if: CommandLine.arguments.dropFirst())
         if let status = await Plugins.run(CommandLine.arguments, version: Founding.version) { Glibc.exit(status) }
         if let message = Commands.misspelling(in: CommandLine.arguments.dropFirst(), of: self) {
             exit(withError: ValidationError(message))
