@@ -111,13 +111,13 @@ extension Value {
     var id: String { string("id") }
     var project: String { string("project_id") }
 
-    /// Of a port: the router that it belongs to.
+    /// The router that a port belongs to.
     var router: String? {
         [DeviceOwner.interface, DeviceOwner.gateway].contains(string("device_owner")) ? string("device_id") : nil
     }
-    /// Of a port: its addresses.
+    /// A port's addresses.
     var addresses: [IPAddress] { list("fixed_ips").compactMap { $0.address("ip_address") } }
-    /// Of a port: the subnets of its addresses.
+    /// The subnets of a port's addresses.
     var subnets: [String] { list("fixed_ips").map { $0.string("subnet_id") } }
 }
 

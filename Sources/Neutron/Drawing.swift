@@ -224,7 +224,7 @@ extension Cloud {
 }
 
 extension Value {
-    /// Of a port: the ids of its security groups.
+    /// The ids of a port's security groups.
     var groups: [String] { list("security_groups").compactMap(\.text) }
     fileprivate var isUp: Value { .boolean(self["admin_state_up"] != false) }
 }

@@ -164,9 +164,9 @@ struct Session {
 extension Value {
     /// Unlike a merge patch, this keeps nulls and replaces nested objects.
     func overlaid(by other: Value) -> Value { Value(.object(members.filter { other[$0.key] == nil } + other.members)) }
-    /// Of a port: whether it belongs to a router or a floating address.
+    /// Whether a port belongs to a router or a floating address.
     var isServicePort: Bool { router != nil || string("device_owner") == DeviceOwner.floating }
-    /// Of a subnet: whether machines make their addresses from their MACs.
+    /// Whether a subnet's machines make their addresses from their MACs.
     var isAutoconfigured: Bool {
         ["ipv6_address_mode", "ipv6_ra_mode"].contains { ["slaac", "dhcpv6-stateless"].contains(string($0)) }
     }
