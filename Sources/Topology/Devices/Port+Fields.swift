@@ -141,6 +141,7 @@ extension Port: ObjectType {
         if isOfRouter, given["vlan"] != nil || given["trunk"] != nil {
             throw Mistake("a router's port has no VLANs", "set them on the bridge's port")
         }
+        if isOfRouter, uuid != nil { throw Mistake("a router's port has no uuid", "set it on a machine's port") }
         // A client that changes something else sends back the MAC that it read.
         if let source = given["macSource"], source != "configured" { mac = Port.derivedMAC(for: path) }
         let (host, isManifest) = (
