@@ -12,7 +12,7 @@ enum Resource: String, CaseIterable {
     case floatingIP = "floatingip"
 
     var plural: String { rawValue + "s" }
-    /// As in `SecurityGroup`, for the types of errors.
+    /// The name in types of errors, such as `SecurityGroup`.
     var title: String {
         self == .floatingIP
             ? "FloatingIP" : rawValue.split(separator: "_").map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined()
