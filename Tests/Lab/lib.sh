@@ -2,6 +2,9 @@
 # Helpers of the tests of labs. A test says  lab=test-NAME, sources this with the binary as $1, and writes $work/net.yaml.
 set -u
 selvage=$1
+# Debian's programs come first. A version manager's `python3` is a script that takes 7 s to start in User-Mode Linux: longer than the
+# lifetimes that tests measure.
+export PATH=/usr/bin:$PATH
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 work=$(mktemp -d)
 . "$here/eventually.sh"
