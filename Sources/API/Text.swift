@@ -1,23 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Wire
 
 /// Seconds since the Unix epoch.
 func wallClock() -> Int64 { wallSeconds() }
 
 /// Decodes hexadecimal digits. `nil` if the text isn't valid.
-package func bytes(hexadecimal text: some StringProtocol) -> [UInt8]? {
-    let digits = Array(text.utf8)
-    guard digits.count % 2 == 0 else { return nil }
-    var result: [UInt8] = []
-    result.reserveCapacity(digits.count / 2)
-    for index in stride(from: 0, to: digits.count, by: 2) {
-        guard let high = Character(UnicodeScalar(digits[index])).hexDigitValue,
-            let low = Character(UnicodeScalar(digits[index + 1])).hexDigitValue
-        else { return nil }
-        result.append(UInt8(high << 4 | low))
-    }
-    return result
-}
+package func bytes(hexadecimal text: some StringProtocol) -> [UInt8]? { String(text).hexadecimalBytes }
 
 /// Formats seconds since the Unix epoch by RFC 3339, in UTC.
 package func rfc3339(_ seconds: Int64) -> String {

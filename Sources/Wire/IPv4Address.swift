@@ -21,19 +21,31 @@ public struct IPv4Address: Hashable, Sendable, Comparable {
 }
 
 extension IPv4Address: CustomStringConvertible, LosslessStringConvertible {
-    public var description: String { "\(bits >> 24).\(bits >> 16 & 255).\(bits >> 8 & 255).\(bits & 255)" }
+    public var description: String {
+        String(capacity: 15) { out in
+            for place in 0..<4 {
+                if place > 0 { out.put(".") }
+                out.put(bits >> (24 - 8 * place) & 255, radix: 10)
+            }
+        }
+    }
 
     /// Reads four decimal numbers from 0 to 255 with dots between, without leading zeros.
     public init?(_ text: String) {
-        let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 4 else { return nil }
-        var bits: UInt32 = 0
-        for part in parts {
-            guard (1...3).contains(part.count), part.allSatisfy({ (48...57).contains($0) }),
-                part.count == 1 || part.first != 48, let byte = UInt8(String(Substring(part)))
+        guard let address = text.withBytes({ Self(rest: TextReader(bytes: $0)) }) else { return nil }
+        self = address
+    }
+
+    /// Reads all that is left of a text.
+    init?(rest: TextReader) {
+        var reader = rest
+        bits = 0
+        for place in 0..<4 {
+            guard place == 0 || reader.take("."),
+                let byte = reader.take("0") ? 0 : reader.number(radix: 10, digits: 1...3), byte < 256
             else { return nil }
-            bits = bits << 8 | UInt32(byte)
+            bits = bits << 8 | byte
         }
-        self.init(bits: bits)
+        guard reader.isAtEnd else { return nil }
     }
 }

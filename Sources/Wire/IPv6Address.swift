@@ -46,78 +46,60 @@ public struct IPv6Address: Hashable, Sendable, Comparable {
 }
 
 extension IPv6Address: CustomStringConvertible, LosslessStringConvertible {
-    /// The eight 16-bit groups.
-    public var groups: [UInt16] {
-        (0..<8).map { (place: UInt64) -> UInt16 in
-            UInt16(truncatingIfNeeded: (place < 4 ? high : low) >> (48 - 16 * (place & 3)))
-        }
-    }
+    /// One of the eight 16-bit groups.
+    private func group(_ place: Int) -> UInt32 { UInt32((place < 4 ? high : low) >> (48 - 16 * (place & 3)) & 0xffff) }
 
     /// The canonical text form (RFC 5952).
     public var description: String {
-        let groups = groups
-        var best = 0..<0
-        var start = 0
+        // The first of the longest runs of zeros, if it has two groups at least.
+        var (gap, start) = (8..<8, 0)
         while start < 8 {
             var end = start
-            while end < 8, groups[end] == 0 { end += 1 }
-            if end - start > best.count, end - start > 1 { best = start..<end }
-            start = max(end, start + 1)
+            while end < 8, group(end) == 0 { end += 1 }
+            if end - start > max(gap.count, 1) { gap = start..<end }
+            start = end + 1
         }
-        func join(_ part: ArraySlice<UInt16>) -> String {
-            part.map { String($0, radix: 16) }.joined(separator: ":")
+        return String(capacity: 39) { out in
+            for place in 0..<8 {
+                if place == gap.lowerBound {
+                    out.put(":")
+                    out.put(":")
+                } else if !gap.contains(place) {
+                    if place > 0, place != gap.upperBound { out.put(":") }
+                    out.put(group(place), radix: 16)
+                }
+            }
         }
-        if best.isEmpty { return join(groups[...]) }
-        return join(groups[..<best.lowerBound]) + "::" + join(groups[best.upperBound...])
     }
 
     /// Reads any text form of RFC 4291 section 2.2, also with a dotted IPv4 tail; no zone.
     public init?(_ text: String) {
-        guard text.utf8.count <= 45 else { return nil }
-        let halves = text.components(separatedBy: "::")
-        guard halves.count <= 2 else { return nil }
-        func parse(_ part: String, isTail: Bool) -> [UInt16]? {
-            if part.isEmpty { return [] }
-            var out: [UInt16] = []
-            let pieces = part.utf8.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
-            for (index, piece) in pieces.enumerated() {
-                let piece = String(Substring(piece))
-                if piece.utf8.contains(UInt8(ascii: ".")) {
-                    guard isTail, index == pieces.count - 1, let v4 = IPv4Address(piece) else { return nil }
-                    out.append(UInt16(v4.bits >> 16))
-                    out.append(UInt16(v4.bits & 0xffff))
-                } else {
-                    guard (1...4).contains(piece.utf8.count), piece.utf8.first != UInt8(ascii: "+"),
-                        piece.utf8.first != UInt8(ascii: "-"), let group = UInt16(piece, radix: 16)
-                    else { return nil }
-                    out.append(group)
-                }
-            }
-            return out
-        }
-        guard let head = parse(halves[0], isTail: halves.count == 1) else { return nil }
-        var all = head
-        if halves.count == 2 {
-            guard let tail = parse(halves[1], isTail: true), head.count + tail.count <= 7 else { return nil }
-            all += [UInt16](repeating: 0, count: 8 - head.count - tail.count) + tail
-        }
-        guard all.count == 8 else { return nil }
-        let high = all[..<4].reduce(UInt64(0)) { $0 << 16 | UInt64($1) }
-        let low = all[4...].reduce(UInt64(0)) { $0 << 16 | UInt64($1) }
-        self.init(high: high, low: low)
+        guard let address = text.withBytes({ Self(rest: TextReader(bytes: $0)) }) else { return nil }
+        self = address
     }
-}
 
-extension String {
-    /// The pieces between occurrences of a separator. The standard library alone splits only at single characters.
-    fileprivate func components(separatedBy separator: String) -> [String] {
-        var pieces: [String] = []
-        var rest = self[...]
-        while let range = rest.firstRange(of: separator) {
-            pieces.append(String(rest[..<range.lowerBound]))
-            rest = rest[range.upperBound...]
+    private init?(rest: TextReader) {
+        var reader = rest
+        // The groups that were read. Those before a gap move to `head`.
+        var (tail, count) = (UInt128(0), 0)
+        var head: UInt128?
+        if reader.take(":") {
+            guard reader.take(":") else { return nil }
+            head = 0
         }
-        pieces.append(String(rest))
-        return pieces
+        while !reader.isAtEnd, count < 8 {
+            if let v4 = IPv4Address(rest: reader) {
+                (tail, count, reader.at) = (tail << 32 | UInt128(v4.bits), count + 2, reader.bytes.count)
+                break
+            }
+            guard let group = reader.number(radix: 16, digits: 1...4) else { return nil }
+            (tail, count) = (tail << 16 | UInt128(group), count + 1)
+            if reader.isAtEnd { break }
+            guard reader.take(":"), !reader.isAtEnd else { return nil }
+            if head == nil, reader.take(":") { (head, tail) = (tail << (16 * (8 - count)), 0) }
+        }
+        guard reader.isAtEnd, head == nil ? count == 8 : count < 8 else { return nil }
+        let all = (head ?? 0) | tail
+        self.init(high: UInt64(all >> 64), low: UInt64(truncatingIfNeeded: all))
     }
 }

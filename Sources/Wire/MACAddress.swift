@@ -33,25 +33,27 @@ public struct MACAddress: Hashable, Sendable {
 extension MACAddress: CustomStringConvertible, LosslessStringConvertible {
     /// Six pairs of hexadecimal digits with colons.
     public var description: String {
-        (0..<6).map { hex(UInt8(truncatingIfNeeded: bits >> UInt64(40 - 8 * $0))) }.joined(separator: ":")
+        String(capacity: 17) { out in
+            for place in 0..<6 {
+                if place > 0 { out.put(":") }
+                out.put(UInt32(bits >> (40 - 8 * place) & 255), radix: 16, width: 2)
+            }
+        }
     }
 
     /// Reads `aa:bb:cc:dd:ee:ff`; nothing else.
     public init?(_ text: String) {
-        let parts = text.utf8.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
-        guard parts.count == 6 else { return nil }
-        var bits: UInt64 = 0
-        for part in parts {
-            guard part.count == 2, let byte = UInt8(String(Substring(part)), radix: 16), part.first != UInt8(ascii: "+")
-            else { return nil }
-            bits = bits << 8 | UInt64(byte)
+        let bits = text.withBytes { bytes -> UInt64? in
+            var (reader, bits) = (TextReader(bytes: bytes), UInt64(0))
+            for place in 0..<6 {
+                guard place == 0 || reader.take(":"), let byte = reader.number(radix: 16, digits: 2...2) else {
+                    return nil
+                }
+                bits = bits << 8 | UInt64(byte)
+            }
+            return reader.isAtEnd ? bits : nil
         }
+        guard let bits else { return nil }
         self.init(bits: bits)
     }
-}
-
-/// Two hexadecimal digits.
-func hex(_ byte: UInt8) -> String {
-    let digits = String(byte, radix: 16)
-    return digits.count == 1 ? "0" + digits : digits
 }

@@ -75,10 +75,9 @@ extension InterfaceAddress: CustomStringConvertible {
 
     /// Reads `address/length`.
     public init(parsing text: String) throws(PrefixError) {
-        let parts = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
-        guard parts.count == 2, let address = IPAddress(String(Substring(parts[0]))),
-            (1...3).contains(parts[1].count), parts[1].allSatisfy({ (48...57).contains($0) }),
-            let length = Int(String(Substring(parts[1])))
+        let parts = text.pieces(between: "/")
+        guard parts.count == 2, let address = IPAddress(parts[0]), (1...3).contains(parts[1].utf8.count),
+            parts[1].utf8.allSatisfy({ (48...57).contains($0) }), let length = Int(parts[1])
         else { throw .malformed }
         guard length <= address.family.width else { throw .length(max: address.family.width) }
         self.init(address, length: length)

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 import TestSupport
 import Testing
 import Wire
@@ -43,6 +44,33 @@ import Wire
             let mac = MACAddress(bits: UInt64.random(in: 0...UInt64.max, using: &random))
             #expect(MACAddress(mac.description) == mac)
         }
+    }
+
+    @Test func `addresses are read and written as the C library does`() {
+        var random = SeededRandom(seed: SeededRandom.seed)
+        let pieces = [
+            ":", ":", "::", ".", "0", "0:", "1:", "0:0:", "fD00:", "a", "25", "256", "1.2.3.4", "9.", "é", " ",
+        ]
+        var accepted = 0
+        for _ in 0..<50_000 {
+            let text = (0..<Int.random(in: 1...9, using: &random)).compactMap { _ in
+                pieces.randomElement(using: &random)
+            }
+            .joined()
+            let comment: Comment = "\(text), seed \(SeededRandom.seed)"
+            var (v4, v6) = (UInt32(0), [UInt64(0), 0])
+            let theirs4 = inet_pton(AF_INET, text, &v4) == 1 ? IPv4Address(bits: v4.bigEndian) : nil
+            let theirs6 =
+                inet_pton(AF_INET6, text, &v6) == 1 ? IPv6Address(high: v6[0].bigEndian, low: v6[1].bigEndian) : nil
+            if IPv4Address(text) != theirs4 || IPv6Address(text) != theirs6 { Issue.record(comment) }
+            // The C library writes the end of some addresses in ::/64 with dots.
+            guard let address = theirs6, address.high != 0 else { continue }
+            var written = [CChar](repeating: 0, count: 46)
+            inet_ntop(AF_INET6, v6, &written, 46)
+            #expect(strcmp(address.description, written) == 0, comment)
+            accepted += 1
+        }
+        #expect(accepted > 50)
     }
 
     @Test func `a prefix with host bits names the network that was meant`() throws {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Endpoints by the segments of their paths.
 final class RouteTree: Sendable {
@@ -20,7 +21,7 @@ final class RouteTree: Sendable {
     /// The endpoints of a path, and the values of its parameters.
     func find(_ path: String) -> (endpoints: [Endpoint], parameters: [String: String]) {
         var (tree, values) = (self, [String: String]())
-        for part in path.split(separator: "/").map(String.init) {
+        for part in path.pieces(between: "/") where !part.isEmpty {
             if let child = tree.children[part] {
                 tree = child
             } else if let parameter = tree.parameter {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Wire
 
 /// The kind and name of an object.
 package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertible {
@@ -17,7 +18,7 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
 
     /// Reads a name such as `acme/web/vm1`; `nil` if the kind has names of another form.
     package init?(_ kind: ObjectKind, _ name: String) {
-        let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        let parts = name.pieces(between: "/")
         guard parts.count == kind.naming.rawValue, parts.allSatisfy({ isValidName($0) }) else { return nil }
         self.init(kind, parts: parts[0], parts.count > 1 ? parts[1] : "", parts.count > 2 ? parts[2] : "")
     }
