@@ -7,7 +7,9 @@ package struct TLSEstablished: Sendable {
     package let peer: Certificate?
 }
 
-/// TLS in a channel of SwiftNIO. Closes the channel on any TLS error. Data written before the end of the handshake is queued.
+/// TLS in a channel of SwiftNIO. Closes the channel on any TLS error.
+///
+/// Written data waits for a flush and for the end of the handshake. So small writes share a record, which costs both ends less.
 package final class TLSHandler: ChannelDuplexHandler {
     /// Encrypted bytes.
     package typealias InboundIn = ByteBuffer
@@ -27,7 +29,9 @@ package final class TLSHandler: ChannelDuplexHandler {
     private var isClosed = false
     /// Whether `close_notify` was received.
     private var isInputClosed = false
-    private var waiting: [(data: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
+    /// Written data that isn't encrypted yet, and the promises of its writes.
+    private var waiting: ByteBuffer?
+    private var promises: [EventLoopPromise<Void>] = []
     private var timer: Scheduled<Void>?
 
     /// - Parameters:
@@ -82,9 +86,7 @@ package final class TLSHandler: ChannelDuplexHandler {
                 isEstablished = true
                 timer?.cancel()
                 context.fireUserInboundEventTriggered(TLSEstablished(peer: session.peer))
-                for (data, promise) in waiting { try encrypt(data, promise, context) }
-                waiting.removeAll()
-                context.flush()
+                flush(context: context)
             }
             while !isOver, !isInputClosed {
                 var buffer = context.channel.allocator.buffer(capacity: TLSHandler.readSize)
@@ -114,16 +116,15 @@ package final class TLSHandler: ChannelDuplexHandler {
     }
 
     /// Sends the encrypted bytes that the session has ready.
-    private func send(_ context: ChannelHandlerContext, promise: EventLoopPromise<Void>? = nil) {
+    private func send(_ context: ChannelHandlerContext) {
+        if session.pendingBytes > 0 { context.writeAndFlush(wrapOutboundOut(encrypted(context)), promise: nil) }
+    }
+
+    private func encrypted(_ context: ChannelHandlerContext) -> ByteBuffer {
         let count = session.pendingBytes
-        guard count > 0 else {
-            promise?.succeed()
-            return
-        }
         var buffer = context.channel.allocator.buffer(capacity: count)
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { session.drain(into: $0) }
-        context.write(wrapOutboundOut(buffer), promise: promise)
-        if promise == nil { context.flush() }
+        return buffer
     }
 
     package func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
@@ -132,29 +133,31 @@ package final class TLSHandler: ChannelDuplexHandler {
             promise?.fail(TLSError.closed)
             return
         }
-        guard isEstablished else { return waiting.append((bytes, promise)) }
-        do throws(TLSError) { try encrypt(bytes, promise, context) } catch {
-            promise?.fail(error)
-            fail(error, context)
-        }
+        waiting.setOrWriteImmutableBuffer(bytes)
+        if let promise { promises.append(promise) }
     }
 
-    private func encrypt(
-        _ bytes: ByteBuffer, _ promise: EventLoopPromise<Void>?, _ context: ChannelHandlerContext
-    ) throws(TLSError) {
+    package func flush(context: ChannelHandlerContext) {
+        encryptWaiting(context)
+        context.flush()
+    }
+
+    private func encryptWaiting(_ context: ChannelHandlerContext) {
+        guard isEstablished, let bytes = waiting.take() else { return }
         var failure: TLSError?
         bytes.withUnsafeReadableBytes { raw in
             do throws(TLSError) { try session.write(raw) } catch { failure = error }
         }
-        if let failure { throw failure }
-        let count = session.pendingBytes
-        var buffer = context.channel.allocator.buffer(capacity: count)
-        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { session.drain(into: $0) }
-        context.write(wrapOutboundOut(buffer), promise: promise)
+        if let failure { return fail(failure, context) }
+        let written = promises.popLast()
+        for promise in promises { written?.futureResult.cascade(to: promise) }
+        promises.removeAll()
+        context.write(wrapOutboundOut(encrypted(context)), promise: written)
     }
 
     /// Sends `close_notify` before the channel closes its output (RFC 8446 section 6.1).
     package func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
+        if mode != .input { encryptWaiting(context) }
         if mode != .input, isEstablished, !isOver {
             if mode == .all { end() }
             if !isClosed { session.close() }
@@ -181,8 +184,9 @@ package final class TLSHandler: ChannelDuplexHandler {
     private func end() {
         isOver = true
         timer?.cancel()
-        for (_, promise) in waiting { promise?.fail(TLSError.closed) }
-        waiting.removeAll()
+        let failed = promises
+        (waiting, promises) = (nil, [])
+        for promise in failed { promise.fail(TLSError.closed) }
     }
 
     private func fail(_ error: TLSError, _ context: ChannelHandlerContext) {
