@@ -226,7 +226,7 @@ let package = Package(
         tests("Machines", ["Wire", "Fields", "Topology"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
         tests("Command", ["API"]),
-        tests("Node", ["Topology", "Founding", "TLS"]),
+        tests("Node", ["Topology", "Founding", "TLS", "Linux"]),
         tests(
             "Store",
             ["Manifest", "Consensus", "SQLite", "TLS", "Topology", .product(name: "NIOCore", package: "swift-nio")],

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
-import Glibc
 import Linux
 import Store
 import Synchronization
@@ -8,34 +7,25 @@ import Topology
 
 /// Applies each new topology to the agent. Revisions that arrive while one is being applied are applied together.
 ///
-/// Between changes in quick succession the follower pauses, because packets and consensus need the processors, too. It doesn't pause
-/// while a client waits for a revision.
+/// The follower doesn't rest between changes while a client waits for a revision.
 final class Follower: NodeService {
     private let agent: Agent
     private let replica: Replica
     private let thread: SerialThread
+    private let updates: PacedJob
     private struct Progress {
         var applied: UInt64 = 0
-        /// Whether a job is queued that will apply the newest topology.
-        var isQueued = false
         var waiters: [(revision: UInt64, continuation: CheckedContinuation<Bool, Never>, number: UInt64)] = []
         var next: UInt64 = 0
     }
     private let progress = Mutex(Progress())
-    /// Limits of the pause after a change, nanoseconds.
-    private static let shortestRest: UInt64 = 5_000_000
-    private static let longestRest: UInt64 = 50_000_000
-    // The next three belong to `thread`: only its jobs use them.
-    /// End of the last change, monotonic nanoseconds; 0: none yet.
-    private nonisolated(unsafe) var lastEnd: UInt64 = 0
-    /// Time that the last change took, nanoseconds.
-    private nonisolated(unsafe) var lastDuration: UInt64 = 0
-    /// Whether a task is scheduled that calls ``endLingering()``.
+    /// Whether a task is scheduled that calls ``endLingering()``. Only jobs of `thread` use it.
     private nonisolated(unsafe) var hasLingering = false
 
     init(_ agent: Agent, _ replica: Replica) throws(SystemError) {
         (self.agent, self.replica) = (agent, replica)
         thread = try SerialThread("sel-follow")
+        updates = try PacedJob(on: thread)
     }
 
     /// The newest revision that is in force, with all flows updated.
@@ -53,19 +43,11 @@ final class Follower: NodeService {
     /// Schedules the newest topology to be applied.
     func handle(_ event: NodeEvent) {
         guard case .topologyChanged = event else { return }
-        let isFirst = progress.withLock { progress in
-            defer { progress.isQueued = true }
-            return !progress.isQueued
-        }
-        guard isFirst else { return }
-        thread.add { [self] in
-            if isStorm { rest() }
-            progress.withLock { $0.isQueued = false }
-            let began = monotonicNanoseconds()
+        updates.request { [self] in
+            progress.withLock { !$0.waiters.isEmpty }
+        } _: { [self] in
             let topology = replica.state.topology
             agent.apply(topology)
-            lastEnd = monotonicNanoseconds()
-            lastDuration = lastEnd - began
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision
                 let ready = progress.waiters.filter { $0.revision <= topology.revision }
@@ -89,15 +71,6 @@ final class Follower: NodeService {
         }
     }
 
-    /// Whether the last change ended less than ``longestRest`` ago.
-    private var isStorm: Bool { lastEnd != 0 && monotonicNanoseconds() - lastEnd < Follower.longestRest }
-
-    /// Pauses after the last change for three times its duration, within the limits. Ends early when a client starts to wait.
-    private func rest() {
-        let until = lastEnd + max(min(3 * lastDuration, Follower.longestRest), Follower.shortestRest)
-        while monotonicNanoseconds() < until, progress.withLock({ $0.waiters.isEmpty }) { usleep(500) }
-    }
-
     /// Waits until a revision is in force. Returns false after a timeout.
     func wait(for revision: UInt64, seconds: Double) async -> Bool {
         let timeout = Mutex<Task<Void, Never>?>(nil)
@@ -110,6 +83,7 @@ final class Follower: NodeService {
                 return progress.next
             }
             guard let number else { return continuation.resume(returning: true) }
+            updates.hurry()
             let task = Task { [self] in
                 try? await Task.sleep(for: .seconds(seconds))
                 let late = progress.withLock { progress in

@@ -22,6 +22,7 @@ final class GatewayService: NodeService {
     private let flowState: StateService
     private let vxlan: VXLANService
     private let worker: SerialThread
+    private let updates: PacedJob
     /// Queries the daemons' status, which may block.
     private let asker: SerialThread
     private struct Running {
@@ -43,6 +44,7 @@ final class GatewayService: NodeService {
     init(_ context: NodeContext, _ flowState: StateService, _ vxlan: VXLANService) throws {
         (self.context, self.flowState, self.vxlan) = (context, flowState, vxlan)
         worker = try SerialThread("sel-gateway")
+        updates = try PacedJob(on: worker)
         asker = try SerialThread("sel-uplinks")
     }
 
@@ -59,7 +61,7 @@ final class GatewayService: NodeService {
     }
 
     /// Schedules an update to the current topology.
-    private func follow() { worker.add { [self] in update(context.replica.state.topology) } }
+    private func follow() { updates.request { [self] in update(context.replica.state.topology) } }
 
     /// Stops all daemons, and waits until they have ended.
     func withdraw() {

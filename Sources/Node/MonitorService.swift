@@ -21,6 +21,7 @@ final class MonitorService: NodeService {
     private let context: NodeContext
     private let flowState: StateService
     private let worker: SerialThread
+    private let updates: PacedJob
     private struct Running {
         var monitors: [DevicePath: RouterMonitor] = [:]
         var pools: [DevicePath: [Pool]] = [:]
@@ -41,6 +42,7 @@ final class MonitorService: NodeService {
     init(_ context: NodeContext, _ flowState: StateService) throws {
         (self.context, self.flowState) = (context, flowState)
         worker = try SerialThread("sel-monitors")
+        updates = try PacedJob(on: worker)
     }
 
     // MARK: - Checking
@@ -50,7 +52,7 @@ final class MonitorService: NodeService {
     func handle(_ event: NodeEvent) { if case .topologyChanged = event { follow() } }
 
     /// Schedules an update to the current topology.
-    private func follow() { worker.add { [self] in update(context.replica.state.topology) } }
+    private func follow() { updates.request { [self] in update(context.replica.state.topology) } }
 
     func stop() {
         worker.add { [self] in

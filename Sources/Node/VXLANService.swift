@@ -10,6 +10,7 @@ import Topology
 final class VXLANService: NodeService {
     private let context: NodeContext
     private let worker: SerialThread
+    private let updates: PacedJob
     private let devices = Mutex(VXLANDevices())
     /// EVPN of this host; `nil` while no network uses it.
     private let gateway = Mutex<EVPNGateway?>(nil)
@@ -23,6 +24,7 @@ final class VXLANService: NodeService {
     init(_ context: NodeContext) throws {
         self.context = context
         worker = try SerialThread("sel-vxlan")
+        updates = try PacedJob(on: worker)
     }
 
     func connect() { follow() }
@@ -40,7 +42,7 @@ final class VXLANService: NodeService {
     private func follow() {
         let isWanted = !context.replica.state.topology.ports.vxlans.isEmpty
         guard isUsed.withLock({ $0 }) || isWanted else { return }
-        worker.add { [self] in update() }
+        updates.request { [self] in update() }
     }
 
     private func update() {
