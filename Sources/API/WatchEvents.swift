@@ -52,11 +52,13 @@ final class WatchEvents: Sendable {
     private static func encode(_ entry: HistoryEntry, _ filter: Filter) -> ByteBuffer {
         let reader = Caller(name: "", role: filter.seesSecrets ? .operator : .viewer)
         var out = ByteBuffer()
-        for (key, object, created) in entry.changes
-        where (filter.kind == nil || key.kind == filter.kind) && (filter.tenant == nil || key.tenant == filter.tenant) {
+        for change in entry.changes {
+            let (key, object) = (change.key, change.object)
+            guard filter.kind == nil || key.kind == filter.kind, filter.tenant == nil || key.tenant == filter.tenant
+            else { continue }
             let action = object == nil ? "delete" : "put"
             var data: Value = ["action": .string(action), "kind": .string(key.kind.name), "name": .string(key.name)]
-            data["object"] = object.map { reader.json($0, .init(created: created, modified: entry.revision)) }
+            data["object"] = object.map { reader.json($0, .init(created: change.created, modified: entry.revision)) }
             out.writeImmutableBuffer(event(action, entry.revision, data))
         }
         return out

@@ -5,8 +5,16 @@ import Topology
 /// The changes of one revision.
 package struct HistoryEntry: Sendable {
     package var revision: UInt64
-    /// Changed objects in their new form; `nil` if deleted. `created` is the revision that created the object.
-    package var changes: [(key: ObjectKey, object: TopologyObject?, created: UInt64)]
+    package var changes: [Change]
+
+    /// A changed object.
+    package struct Change: Sendable {
+        package var key: ObjectKey
+        /// The new form; `nil` if it was deleted.
+        package var object: TopologyObject?
+        /// The revision that created the object; 0 if it was deleted.
+        package var created: UInt64
+    }
 }
 
 /// The latest changes of the topology, for watchers. Their number is limited; without older ones, watchers read everything again.

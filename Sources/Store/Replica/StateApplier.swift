@@ -119,19 +119,14 @@ final class StateApplier: Sendable {
                 let result = try update(isLong: entry.size > StateApplier.longEntry || command?.changesDevice == true) {
                     state throws(MalformedBytes) in
                     let result = try state.apply(entry, decoded: command)
-                    if !result.objects.isEmpty {
-                        changes.append(
-                            HistoryEntry(
-                                revision: entry.index,
-                                changes: result.objects.map {
-                                    ($0, state.topology[$0], state.version(of: $0)?.created ?? 0)
-                                }))
-                    }
                     if entry.index % StateApplier.digestInterval == 0 { note(entry.index, state.digest) }
                     return result
                 }
                 appliedIndex.store(entry.index, ordering: .releasing)
                 for row in result.rows { store.dirty[row.key] = .some(row.bytes) }
+                if !result.objects.isEmpty {
+                    changes.append(HistoryEntry(revision: entry.index, changes: result.objects))
+                }
                 store.bytes += entry.size
                 applied.append(result)
             } catch {

@@ -10,14 +10,22 @@ package struct Applied: Sendable {
     /// The session that submitted the entry.
     package var session: Transaction.SessionID?
     package var outcome: Outcome?
-    /// Objects of the topology that changed.
-    package var objects: [ObjectKey] = []
-    /// Rows to write, or to delete (`nil`). The last entry for a key wins.
-    var rows: [(key: RowKey, bytes: [UInt8]?)] = []
+    /// Objects of the topology that changed, in order.
+    package var objects: [HistoryEntry.Change] = []
+    /// Rows to write or to delete. The last entry for a key wins.
+    var rows: [Row] = []
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
     /// Whether block leases changed.
     package var changesLeases: Bool { rows.contains { if case .lease = $0.key { true } else { false } } }
+
+    struct Row: Sendable {
+        let key: RowKey
+        /// `nil`: the row is deleted.
+        let bytes: [UInt8]?
+
+        init(_ key: RowKey, _ bytes: [UInt8]?) { (self.key, self.bytes) = (key, bytes) }
+    }
 }
 
 extension ClusterState {
@@ -31,6 +39,7 @@ extension ClusterState {
             throw MalformedBytes("entry \(entry.index) behind entry \(self.applied.index)")
         }
         var applied = Applied(position: entry.position)
+        applied.rows.reserveCapacity(6)
         switch entry.content {
         case .nothing: break
         case .members(let members):
@@ -74,7 +83,6 @@ extension ClusterState {
         }
         note(outcome, of: transaction.session, at: index, &applied)
         applied.outcome = outcome
-        applied.objects = change.objects.keys.sorted()
         applied.changesCluster = change.changesCluster
     }
 
@@ -181,7 +189,8 @@ extension ClusterState {
             let row = RowKey.object(key)
             guard let object = changed.after else {
                 versions[key] = nil
-                applied.rows.append((row, nil))
+                applied.objects.append(.init(key: key, object: nil, created: 0))
+                applied.rows.append(.init(row, nil))
                 continue
             }
             let version = Version(created: old?.version.created ?? index, modified: index)
@@ -189,8 +198,10 @@ extension ClusterState {
             let hash = StateDigest(of: bytes, named: row)
             versions[key] = Stamp(version: version, hash: hash)
             digest.add(hash)
-            applied.rows.append((row, bytes))
+            applied.objects.append(.init(key: key, object: object, created: version.created))
+            applied.rows.append(.init(row, bytes))
         }
+        if applied.objects.count > 1 { applied.objects.sort { $0.key < $1.key } }
         if nextTunnelKey != change.before.nextTunnelKey || topology.revision != change.before.revision {
             var old = ByteWriter()
             let isFirst = change.before.nextTunnelKey == TunnelKeys.first && change.before.revision == 0
@@ -206,7 +217,7 @@ extension ClusterState {
         guard new != old else { return }
         if let old { digest.subtract(StateDigest(of: old, named: key)) }
         if let new { digest.add(StateDigest(of: new, named: key)) }
-        applied.rows.append((key, new))
+        applied.rows.append(.init(key, new))
     }
 
     /// Keeps an answer until its client acknowledges it.
@@ -223,14 +234,14 @@ extension ClusterState {
             session.answers.removeFirst()
             let key = RowKey.answer(id.client, known.serial)
             digest.subtract(StateDigest(of: ClusterState.row(id.client, known.serial, known.outcome), named: key))
-            applied.rows.append((key, nil))
+            applied.rows.append(.init(key, nil))
         }
         session.answers.insert((id.serial, outcome), at: session.place(of: id.serial))
         sessions.clients[id.client] = session
         let key = RowKey.answer(id.client, id.serial)
         let bytes = ClusterState.row(id.client, id.serial, outcome)
         digest.add(StateDigest(of: bytes, named: key))
-        applied.rows.append((key, bytes))
+        applied.rows.append(.init(key, bytes))
         swap(.session(id.client), before, &applied)
         if before == nil { forgetOldest(&applied) }
     }
@@ -243,7 +254,7 @@ extension ClusterState {
         for answer in session.answers {
             let key = RowKey.answer(oldest, answer.serial)
             digest.subtract(StateDigest(of: ClusterState.row(oldest, answer.serial, answer.outcome), named: key))
-            applied.rows.append((key, nil))
+            applied.rows.append(.init(key, nil))
         }
         let bytes = row(.session(oldest))
         sessions.clients[oldest] = nil
