@@ -50,8 +50,11 @@ struct InterfaceEndpoints {
             let place = try place(call)
             let request = try InterfaceRequest(checking: call.json, as: place.interface)
             if request.keep == 0 { try? RouteNetlink().setAlias(place.interface, PortCollector.alias) }
-            let port = try await node.replica.edit { try $0.connect(place, request, isPresent: node.isPresent) }
-            return .json(try await node.settle(port).value(.api))
+            let (old, port) = try await node.replica.edit {
+                ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
+            }
+            let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
+            return .json(try await node.settle(port, replacing: leg).value(.api))
         }
     }
 
@@ -73,7 +76,9 @@ struct InterfaceEndpoints {
 
 extension NodeInterface {
     /// Waits until a port that was just connected on this host carries traffic. Releases it if it can't.
-    package func settle(_ port: Port) async throws -> GuestSettings {
+    ///
+    /// - Parameter old: the port as it worked before. It comes back in place of the release.
+    package func settle(_ port: Port, replacing old: Port? = nil) async throws -> GuestSettings {
         let topology = replica.state.topology
         let settings = GuestSettings(of: port, on: name, in: topology)
         do {
@@ -89,7 +94,8 @@ extension NodeInterface {
                 throw APIError.invalid(settings.interface, problem, "take the interface out of any bridge or bond")
             }
         } catch {
-            _ = try? await replica.edit { $0.release(HostInterface(host: name, interface: settings.interface)) }
+            let place = HostInterface(host: name, interface: settings.interface)
+            try? await replica.edit { edit in if let old { edit.put(old) } else { edit.release(place) } }
             throw error
         }
         return settings

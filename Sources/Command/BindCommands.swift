@@ -93,6 +93,7 @@ struct UnbindCommand: ReportingCommand {
 
     func perform() async throws {
         var isElsewhere = false
+        var owner: String?
         let answer = try await Binding.change(port, client, waiting.query) { resource in
             isElsewhere = from.map { $0 != resource["host"]?.text } ?? false
             // A machine that has left the host goes on where it is awaited.
@@ -100,6 +101,7 @@ struct UnbindCommand: ReportingCommand {
             if !isElsewhere { (resource["host"], resource["interface"]) = (next?["host"], next?["interface"]) }
             if !isElsewhere || next?["host"]?.text == from { resource["next"] = nil }
             isElsewhere = resource["host"] != nil || isElsewhere
+            owner = isElsewhere || resource["uuid"] != nil ? nil : resource["owner"]?.text
         }
         try output.show(answer) {
             print(
@@ -107,6 +109,7 @@ struct UnbindCommand: ReportingCommand {
                     ? "\(port) is not bound to \(from ?? "")"
                     : "\(port) is bound to nothing, revision \(answer.revision)")
         }
+        if let owner { note("\(owner) won't release this port now: selvage delete port \(port) frees its addresses") }
         try waiting.report(answer.wait)
     }
 }

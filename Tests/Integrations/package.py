@@ -2,7 +2,7 @@
 """The package on a plain Debian: install, the plugins as their specifications call them, purge.   package.py BINARY"""
 import json
 
-from rack import INSTALL, TINY, address, boot, check, each, finish, found, ports, prepare, refused, serves, wait_for
+from rack import INSTALL, NETWORK, TINY, address, boot, check, each, finish, found, ports, prepare, refused, serves, wait_for
 
 prepare("plain")
 n1, n2 = hosts = boot("plain", 2)
@@ -72,7 +72,12 @@ check("and takes over with the first frame", ports(n1)["vm1"]["host"] == "n2")
 n1.run(f"{HOOK} post-stop")
 check("the old host doesn't take it away", ports(n1)["vm1"]["host"] == "n2")
 
-check("detach takes the leg away", "10.0.1." not in n2.run("selvage attach acme/web >&2; selvage detach acme/web; ip address"))
+n2.run("selvage attach acme/web --address 10.0.1.3; ip link add clash type bridge; ip address add 10.7.0.1/24 dev clash")
+n2.run("selvage apply -", NETWORK.replace("subnet: [", "subnet: [10.7.0.0/24, "))
+refused("a leg must not hide the host's own network", "overlaps", 1, lambda: n2.run("selvage attach acme/web --address 10.7.0.3"))
+check("the leg stays as it was", address(ports(n2)["n2"]) == "10.0.1.3" and n2.run("ping -c 1 -w 10 10.0.1.2"))
+check("detach takes the leg away", "10.0.1." not in n2.run("selvage detach acme/web; ip address"))
+check("unbind tells who frees a container's address", "selvage delete port acme/web/d" in n2.run("selvage unbind acme/web/d 2>&1"))
 # As a boot does, the removal takes all interfaces along.
 n1.run(f"apt-get remove -qy selvage; {INSTALL} /opt/deb/selvage_*")
 check("after a new installation the node is back with its leg", wait_for(lambda: n1.run("ping -c 1 -w 2 10.0.1.11"), 30, "an answer"))
