@@ -276,7 +276,9 @@ package final class StatePort: StateTransport {
     ///   - step: does due work and returns the time when more is due. Times are nanoseconds of the monotonic clock.
     package func run(receive: ([UInt8], PeerID, UInt64) -> Void, step: (UInt64) -> UInt64) {
         var openers: [PeerID: [UInt8: Opener]] = [:]
-        var buffer = [UInt8](repeating: 0, count: StatePort.largest * StatePort.burst)
+        // Not initialized: only the pages that datagrams reach take memory.
+        let buffer = UnsafeMutableRawPointer.allocate(byteCount: StatePort.largest * StatePort.burst, alignment: 16)
+        defer { buffer.deallocate() }
         var lengths = [Int32](repeating: 0, count: StatePort.burst)
         var due: UInt64 = 0
         var last: UInt64 = 0
@@ -301,7 +303,7 @@ package final class StatePort: StateTransport {
                 let isSoon = now < last &+ StatePort.pause
                 if isSoon { cl_pause(last &+ StatePort.pause - now) }
                 count = cl_datagram_receive(
-                    socket.number, &buffer, StatePort.largest, Int32(StatePort.burst), &lengths)
+                    socket.number, buffer, StatePort.largest, Int32(StatePort.burst), &lengths)
                 // A full burst means that more is waiting: read on without a pause.
                 last = count < StatePort.burst ? monotonicNanoseconds() : 0
                 readsLeft = count > 0 && isSoon ? StatePort.emptyReads : max(0, readsLeft - 1)
@@ -309,13 +311,10 @@ package final class StatePort: StateTransport {
             if isStale.exchange(false, ordering: .acquiring) { openers.removeAll() }
             now = monotonicNanoseconds()
             for place in 0..<max(0, Int(count)) {
-                let opened = buffer.withUnsafeMutableBytes { raw in
-                    let start = place * StatePort.largest
-                    // Longer datagrams were truncated: reject them as malformed.
-                    let length = lengths[place] > StatePort.largest ? 0 : Int(lengths[place])
-                    return open(UnsafeMutableRawBufferPointer(rebasing: raw[start..<start + length]), &openers)
-                }
-                if let (bytes, sender) = opened { receive(bytes, sender, now) }
+                // Longer datagrams were truncated: reject them as malformed.
+                let length = lengths[place] > StatePort.largest ? 0 : Int(lengths[place])
+                let datagram = UnsafeMutableRawBufferPointer(start: buffer + place * StatePort.largest, count: length)
+                if let (bytes, sender) = open(datagram, &openers) { receive(bytes, sender, now) }
             }
             due = step(now)
         }

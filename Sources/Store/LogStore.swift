@@ -130,6 +130,7 @@ package final class LogStore {
                 INSERT INTO spare VALUES (zeroblob(\(LogStore.preallocated)));
                 COMMIT;
                 DROP TABLE spare;
+                PRAGMA shrink_memory;
                 """)
         } catch {
             // Leave the last free space for entries.
