@@ -90,6 +90,8 @@ def server():
     trouble = n1.run("journalctl -u neutron -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")
     check(f"server: the cluster followed every change {trouble}", not trouble)
     refused("server: a refusal reaches the user", "", 1, lambda: create("network", "bad --provider-network-type flat --provider-physical-network no/bridge"))
+    rule = f"{create('security group', 'office')['id']} --remote-address-group {create('address group', 'office')['id']}"
+    refused("server: so does that of an address group", "a rule for each network", 1, lambda: create("security group rule", rule))
     each(lambda host: host.run("systemctl stop selvage"), hosts)
     late = create("network", "late")["id"]
     each(lambda host: host.run("systemctl start selvage"), hosts)

@@ -20,12 +20,14 @@ class MechanismDriver(api.MechanismDriver):
 
     def initialize(self):
         mirror.check_options()
+        registry.subscribe(self._check_rule, resources.SECURITY_GROUP_RULE, events.BEFORE_CREATE)
         for event in events.AFTER_CREATE, events.AFTER_DELETE:
             registry.subscribe(self._group_changed, resources.SECURITY_GROUP, event)
             registry.subscribe(self._rule_changed, resources.SECURITY_GROUP_RULE, event)
 
     def supported_extensions(self, extensions):
-        return extensions - {"address-group", "rbac-address-group", "security-groups-remote-address-group", "stateful-security-group"}
+        # Address groups stay: without their extension, Neutron 21 fails to create any rule. `_check_rule` refuses them.
+        return extensions - {"stateful-security-group"}
 
     def get_workers(self):
         return [mirror.Comparison()]
@@ -40,6 +42,10 @@ class MechanismDriver(api.MechanismDriver):
         # A project's default group is created within other transactions. It is copied with its first port.
         if not payload.metadata.get("is_default"):
             mirror.copy(*mirror.group(payload.resource_id), ("security_group_rules", {"remote_group_id": payload.resource_id}))
+
+    def _check_rule(self, resource, event, trigger, payload):
+        if payload.latest_state.get("remote_address_group_id"):
+            raise exceptions.InvalidInput(error_message="Selvage has no address groups: make a rule for each network")
 
     def _rule_changed(self, resource, event, trigger, payload):
         mirror.copy(("security_group_rules", {"id": payload.resource_id}))
