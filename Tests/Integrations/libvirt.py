@@ -18,6 +18,8 @@ def silences():
     """Migrates vm1 to and fro while it is pinged each 2 ms. Returns the longest silence of each migration, in milliseconds."""
     found = []
     for host, target in [(n1, "192.0.2.2"), (n2, "192.0.2.1")] * 3:
+        # The target refuses a guest while it still clears up after the last one of that name.
+        wait_for(lambda: sum("vm1" in one.run("virsh list --all") for one in (n1, n2)) == 1, 30, "one guest")
         n3.run("ping -D -i 0.002 10.0.1.11 >/run/ping 2>&1 & echo $! >/run/ping.pid")
         host.run(f"virsh migrate --live vm1 qemu+tcp://{target}/system tcp://{target}")
         n3.run("ping -c 100 -i 0.002 -w 20 10.0.1.11; kill -INT $(cat /run/ping.pid)")
