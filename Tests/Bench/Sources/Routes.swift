@@ -46,11 +46,6 @@ extension SimulateCommand {
         return list
     }
 
-    private func resident() -> Int {
-        let text = (try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8)) ?? ""
-        return (Int(text.split(separator: " ").dropFirst().first ?? "") ?? 0) * 4096
-    }
-
     private func say(_ name: String, _ value: Double, _ unit: String) {
         print("{\"name\": \"\(name)\", \"value\": \(value), \"unit\": \"\(unit)\", \"allocations\": 0}")
     }

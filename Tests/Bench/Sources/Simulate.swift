@@ -39,10 +39,6 @@ struct SimulateCommand: ParsableCommand {
 
     /// Memory of a million connections, as the process has it.
     private func connections() {
-        func resident() -> Int {
-            let text = (try? String(contentsOfFile: "/proc/self/statm", encoding: .utf8)) ?? ""
-            return (Int(text.split(separator: " ").dropFirst().first ?? "") ?? 0) * 4096
-        }
         let before = resident()
         let count = 1_000_000
         var table = ConnectionTable(seed: 1, limit: 1 << 20)
