@@ -188,13 +188,17 @@ extension Supervisor {
         }
         if isOutside { return }
         try requireHost(host)
-        try world.withLock { world in
-            if (world.nodes[host] ?? 0) == 0 { try startNode(host, &world) }
-        }
+        var hasStarted = false
         // Without a quorum a node never gets ready, but it answers.
         let deadline = monotonicNanoseconds() + Supervisor.patience
         while nodes.status(host) == nil {
-            if !isRunning(host) || monotonicNanoseconds() > deadline { throw didNot(host, "start") }
+            if hasStarted && !isRunning(host) || monotonicNanoseconds() > deadline { throw didNot(host, "start") }
+            // A node that was told to stop may take a moment to end.
+            try world.withLock { world in
+                guard !hasStarted, (world.nodes[host] ?? 0) == 0 else { return }
+                try startNode(host, &world)
+                hasStarted = true
+            }
             usleep(10_000)
         }
     }
