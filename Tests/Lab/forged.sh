@@ -29,7 +29,8 @@ served, began = 0, time.monotonic()
 for number in range(100):
     time.sleep(max(0, began + number * seconds / 100 - time.monotonic()))
     try:
-        with socket.create_connection((target, 80), 3) as end:
+        # This machine's resets are held back, so the server keeps each connection: a port that came twice would meet the old one.
+        with socket.create_connection((target, 80), 3, ("203.0.113.99", 20000 + number)) as end:
             end.settimeout(3)
             end.sendall(b"GET / HTTP/1.0\r\n\r\n")
             served += end.recv(12) == b"HTTP/1.0 200"

@@ -2,7 +2,7 @@
 # What operators see of sessions that go wrong - another system, another password, too many routes, a peer that comes and goes, a
 # snippet that is none - and that others are left alone; and how soon all nodes know 10,000 routes.
 #   sessions.sh BINARY    in the environment: ROUTES (10000), WITHIN (2000, milliseconds), DAEMON (bird: of the uplinks)
-lab=test-sessions; . "$(dirname "$0")/lib.sh"
+lab=test-sessions-${DAEMON:-bird}; . "$(dirname "$0")/lib.sh"
 routes=${ROUTES:-10000} within=${WITHIN:-2000}
 sed -e '/^  expect:/,$d' "$here/../../cluster-examples/multihomed.yaml" >"$work/net.yaml"
 sed -i "s/^\( *\)interface: isp.$/&\n\1daemon: ${DAEMON:-bird}/" "$work/net.yaml"
