@@ -24,6 +24,15 @@ def cable(one, two):
         run("ip", "-n", host, "link", "set", "under", "up")
 
 
+def as_cards(system, is_on):
+    """Has the underlay carry single packets, which the receiving host holds for a moment and joins (GRO), as with real cards."""
+    whole, joins = ("off", "on") if is_on else ("on", "off")
+    for host in system.hosts:
+        inside(host, "ethtool", "-K", "under", "tso", whole, "tx-udp-segmentation", whole, "tx-udp_tnl-segmentation", whole,
+               "tx-udp_tnl-csum-segmentation", whole, "tx-gre-segmentation", whole, "gro", joins)
+        inside(host, "sh", "-c", f"cd /sys/class/net/under; echo {50_000 * is_on} >gro_flush_timeout; echo {int(is_on)} >napi_defer_hard_irqs")
+
+
 def place(host, address, interface="under"):
     """Sets a host's address in the underlay."""
     run("ip", "-n", host, "addr", "add", f"{address}/24", "dev", interface)
@@ -274,6 +283,13 @@ def hosts(options, work, datapath="userspace", prefix="hosts"):
         row(f"tcp.{tunnel}.8", "Gbit/s")
         row(f"rtt.{tunnel}.p50", "us")
         row(f"rtt.{tunnel}.p99", "us")
+        if datapath == "userspace":
+            joining = each([s for s in ready if not isinstance(s, Switch)], "cards", lambda s: as_cards(s, True))
+            for _ in rounds(options.runs, longest):
+                for system in joining:
+                    take(system, f"tcp.{tunnel}.gro", lambda: tcp(*system.machines, MACHINES[1][2], seconds))
+            each(joining, "cables", lambda s: as_cards(s, False))
+            row(f"tcp.{tunnel}.gro", "Gbit/s")
     running += each([s for s in systems if "tcp" not in s.figures], "start", lambda s: s.start())
     running = each([s for s in running if "newflows" in s.figures], "filter", lambda s: s.secure())
     for tunnel in ("vxlan", "gre"):
