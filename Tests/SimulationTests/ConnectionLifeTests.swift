@@ -136,6 +136,27 @@ import Wire
         }
     }
 
+    @Test func `a row is news for an expired connection only if it brings it back`() throws {
+        var reply = tuple.reversed
+        reply.destinationPort = 2048
+        var connections = ConnectionTable(seed: 3, limit: 10)
+        var translations = TranslationTable(seed: 3, limit: 10)
+        connections.note(tuple, zone: zone, flags: 0x02, now: start)
+        _ = translations.note(tuple, reply, zone: zone, isReturn: false, flags: 0x02, now: start)
+        let (connection, translation) = (connections.record(tuple, zone: zone), translations.record(tuple, zone: zone))
+        let (one, other) = (try #require(connection), try #require(translation))
+        // It ended here after 60 s. Other hosts hold it for 75 s, and one of them has seen a later packet.
+        let now = start + 65 * second
+        for (age, isNews) in [(66 * second, false), (66 * second, false), (0, true)] {
+            let merged = connections.merge(
+                tuple, zone: zone, stamp: one.stamp, milestones: one.life.milestones, age: age, now: now)
+            let tags = translations.merge(
+                tuple, reply, zone: zone, stamp: other.stamp, milestones: other.life.milestones, age: age, now: now)
+            #expect(merged == (isNews ? .news : .known))
+            #expect(tags?.isEmpty == !isNews)
+        }
+    }
+
     @Test func `two hosts whose guarded machines both sent have one answered connection`() {
         let blocked = UInt16(ConnectionFlags.blocked)
         var tuple = tuple

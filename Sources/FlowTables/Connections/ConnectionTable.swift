@@ -175,7 +175,9 @@ package struct ConnectionTable: ~Copyable {
                 slot.pointee.life.merge(milestones, used: used)
                 records.digest.add(slot.pointee, now)
                 countPair(slot)
-                return isOver || wasBlocked != slot.pointee.life.isBlocked ? .news : .known
+                // A row that leaves the connection expired is no news. Many hosts may send one, and a packet waits only a few times.
+                let isBack = isOver && now < records.expiry(slot.pointee)
+                return isBack || wasBlocked != slot.pointee.life.isBlocked ? .news : .known
             }
             // Both machines sent datagrams, which both security groups dropped on different hosts. Each datagram is the answer to
             // the other.

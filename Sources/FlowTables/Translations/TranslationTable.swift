@@ -200,7 +200,9 @@ package struct TranslationTable: ~Copyable {
                 slot.pointee.entry = 0
             }
             records.digest.add(slot.pointee, now)
-            return isOver ? [.translation(original, zone: zone), .translation(reply, zone: zone)] : []
+            // A row that leaves the connection expired is no news. Many hosts may send one, and a packet waits only a few times.
+            guard isOver, !self.isOver(slot, now) else { return [] }
+            return [.translation(original, zone: zone), .translation(reply, zone: zone)]
         }
         // Connections with one of these tuples must have expired, or be earlier.
         let inTheWay = [first, second].compactMap { slot($0) }
