@@ -90,7 +90,14 @@ extension FlowWorld {
     /// Tells of what each host knows of the connections of a client's port whenever that changes, if it is watched.
     func look(after event: Event) {
         guard let watched else { return }
-        for host in hosts {
+        // Looking at all hosts after each datagram takes hours where they are many.
+        let concerned =
+            switch event {
+            case .datagram(_, let host, _, _), .wake(let host, _), .step(let host, _), .tick(let host, _): [hosts[host]]
+            case .tunnel(let host, _, _), .offer(let host, _), .keepJournal(let host, _): [hosts[host]]
+            default: hosts
+            }
+        for host in concerned {
             let rows = host.node.map { describe(watched.client, watched.port, $0.table) } ?? ["no node"]
             guard rows != lastSeen[host.number] else { continue }
             lastSeen[host.number] = rows
