@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Names and addresses are ASCII. Reading and writing them by bytes avoids the rules of Unicode, which cost ten times as much.
+/// Names and addresses are ASCII. Reading and writing them by bytes avoids the costly rules of Unicode.
 extension String {
     /// The pieces between occurrences of an ASCII character, empty ones included.
     package func pieces(between separator: Unicode.Scalar) -> [String] {
