@@ -32,6 +32,8 @@ package struct BFDSession: Sendable {
     private var isSendingNow = true
     /// End of the detection time. It is `.max` after it has expired, and while the other end holds the session down.
     private var expiresAt = UInt64.max
+    /// Whether ``excuseSilence(now:)`` has moved `expiresAt` since the last packet.
+    private var isExcused = false
     private var isPolling = false
     private var owesFinal = false
     private let seed: UInt64
@@ -87,6 +89,7 @@ package struct BFDSession: Sendable {
         if state != .adminDown { follow(packet.state, now) }
         // An end that holds the session down may fall silent.
         expiresAt = packet.state == .adminDown ? .max : now &+ detectionTime
+        isExcused = false
         // The other end may want packets more often now.
         sendAt = min(sendAt, now &+ interval)
         return true
@@ -114,6 +117,13 @@ package struct BFDSession: Sendable {
             isPolling = true
         }
         isSendingNow = true
+    }
+
+    /// Waits at least one more interval for a packet, because this end didn't run and may have packets yet to read. Only once for
+    /// each silence, so that an end that is always late still detects a dead path.
+    package mutating func excuseSilence(now: UInt64) {
+        guard !isExcused, expiresAt < now &+ options.interval else { return }
+        (expiresAt, isExcused) = (now &+ options.interval, true)
     }
 
     /// Holds the session down on purpose, because this end stops.

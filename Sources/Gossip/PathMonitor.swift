@@ -61,6 +61,8 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
     private let jitterSeed: UInt64
     /// Time of the next call to ``tick(now:)``. It may be early.
     package private(set) var nextDue = UInt64.max
+    /// ``nextDue`` as the last tick left it: the caller sleeps until then at most.
+    private var expectedAt = UInt64.max
     private var hasStopped = false
 
     /// - Parameter seed: unpredictable seed of the sessions' discriminators and jitter.
@@ -95,8 +97,12 @@ package struct PathMonitor<Path: Hashable & Comparable & Sendable>: Sendable {
     package mutating func tick(now: UInt64) -> [Effect] {
         var effects: [Effect] = []
         let isDue = now >= nextDue
+        // A host that was paused, or had no processor, must not blame the others for the silence.
+        let stoodStill = now > expectedAt && now - expectedAt > options.interval / 2
         nextDue = .max
+        defer { expectedAt = max(now, nextDue) }
         for path in sortedPaths {
+            if stoodStill { watched[path]?.session.excuseSilence(now: now) }
             if let packet = watched[path]?.session.tick(now: now, joins: isDue) { effects.append(.send(path, packet)) }
             effects += settle(path, now)
         }

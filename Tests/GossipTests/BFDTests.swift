@@ -85,6 +85,28 @@ private struct Way {
         }
     }
 
+    @Test func `ends that stood still together, as in a paused virtual machine, don't take each other for dead`() {
+        for round in 0..<50 as Range<UInt64> {
+            var way = Way(seed: SeededRandom.seed &+ round)
+            way.run(for: 2 * second + UInt64.random(in: 0...second, using: &way.random))
+            way.changes = []
+            way.now += UInt64.random(in: 100 * millisecond...5 * second, using: &way.random)
+            way.run(for: second)
+            #expect(way.changes.isEmpty, "seed \(SeededRandom.seed &+ round)")
+        }
+    }
+
+    @Test func `an end that is late each time still finds a dead way`() {
+        var way = Way(seed: SeededRandom.seed)
+        way.run(for: 2 * second)
+        way.deaf = [0, 1]
+        for _ in 0..<4 {
+            way.now += 200 * millisecond
+            way.run(for: 0)
+        }
+        #expect(way.states == [.down, .down], "seed \(SeededRandom.seed)")
+    }
+
     @Test func `one in fifty packets may be lost`() {
         var way = Way(seed: SeededRandom.seed)
         way.run(for: 2 * second)
