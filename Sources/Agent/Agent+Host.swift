@@ -14,7 +14,13 @@ extension Agent {
     package func followHost(linksChanged: Bool) -> [HostReport] {
         control.withLock { control in
             let damage = datapath.repair(linksChanged: linksChanged)
-            guard linksChanged || !damage.needsNoSetup else { return damage.reports }
+            guard linksChanged || !damage.needsNoSetup else {
+                // Another process may have let go of a tunnel's UDP port.
+                if control.tunnelProblem != nil, reconcileTunnels(&control) {
+                    _ = publish(&control, changed: Set(control.topology.hosts.keys.map(Tag.host)))
+                }
+                return damage.reports
+            }
             var changed: Set<Tag> = []
             // Remove all lost ports before adding any, because port numbers may be reused.
             if release(&control, damage) { changed.formUnion(control.topology.hosts.keys.map(Tag.host)) }

@@ -181,7 +181,9 @@ package final class Agent: Sendable {
     ///
     /// The topology must have no ``Topology/problems()``. Returns when all packet threads use it and have updated their flows in the
     /// datapath.
-    package func apply(_ topology: Topology) {
+    ///
+    /// - Parameter beforePorts: called when the topology is compiled, before any port is opened.
+    package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
         let adopted = control.withLock { control in
             let difference = TopologyDifference(from: control.topology, to: topology)
             var tags = difference.tags(from: control.topology, to: topology)
@@ -190,6 +192,7 @@ package final class Agent: Sendable {
             control.topology = topology
             control.fabric = Fabric(topology, after: control.fabric, difference)
             tags.formUnion(followUplinks(&control))
+            beforePorts()
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             let bindings = control.hasInherited ? difference.ports.union(control.problems.keys) : allBindings(control)
             let (unbound, coming) = releaseBindings(&control, bindings, lost: [])

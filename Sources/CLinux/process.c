@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
@@ -22,14 +23,19 @@
 #define CLOSE_RANGE_CLOEXEC 4
 #endif
 
-// Runs in a child between fork and exec: nothing here may allocate or lock.
-static void become(const struct cl_spawn *spawn, int report)
+static void default_signals(void)
 {
     sigset_t none;
     sigemptyset(&none);
     for (int number = 1; number < NSIG; number++)
         if (number != SIGKILL && number != SIGSTOP) signal(number, SIG_DFL);
     sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+// Runs in a child between fork and exec: nothing here may allocate or lock.
+static void become(const struct cl_spawn *spawn, int report)
+{
+    default_signals();
     for (size_t i = 0; i < spawn->namespace_count; i++)
         if (cl_enter(spawn->namespaces[i]) < 0) goto failed;
     if (spawn->enters_process_namespace) {
@@ -92,6 +98,48 @@ int cl_spawn_process(const struct cl_spawn *spawn)
         return -error;
     }
     return pid;
+}
+
+// Closes the descriptors from `first` to `last`, except one.
+static void close_between(unsigned first, unsigned last, unsigned spared)
+{
+    if (first <= last && first < spared) close_range(first, last < spared ? last : spared - 1, 0);
+    if (first <= last && last > spared) close_range(first > spared ? first : spared + 1, last, 0);
+}
+
+int cl_fork_keeping(const int *kept, size_t count, const char *name, unsigned seconds)
+{
+    int report[2];
+    if (pipe2(report, O_CLOEXEC) < 0) return -errno;
+    pid_t pid = fork();
+    if (pid != 0) {
+        int error = errno;
+        close(report[1]);
+        reported(report[0]);
+        return pid < 0 ? -error : pid;
+    }
+    int null = open("/dev/null", O_RDWR);
+    for (int i = 0; i < 3; i++) dup2(null, i);
+    unsigned next = 3;
+    for (size_t i = 0; i < count; next = (unsigned)kept[i++] + 1) close_between(next, (unsigned)kept[i] - 1, (unsigned)report[1]);
+    close_between(next, ~0U, (unsigned)report[1]);
+    close(report[1]);
+    prctl(PR_SET_NAME, name);
+    default_signals();
+    signal(SIGPIPE, SIG_IGN);
+    alarm(seconds);
+    return 0;
+}
+
+int cl_watch_file(const char *path)
+{
+    int fd = inotify_init1(IN_CLOEXEC);
+    if (fd < 0) return -errno;
+    // Removing a file changes its count of links, an attribute.
+    if (inotify_add_watch(fd, path, IN_OPEN | IN_ATTRIB | IN_MOVE_SELF) >= 0) return fd;
+    int error = errno;
+    close(fd);
+    return -error;
 }
 
 static int write_file(const char *path, const char *text)

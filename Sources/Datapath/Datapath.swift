@@ -65,7 +65,7 @@ public protocol Datapath: AnyObject, Sendable {
     /// Has every packet thread call its handler's ``UpcallHandler/wake(_:)`` soon.
     func wake()
 
-    /// Ends the packet threads. A kernel datapath keeps its flows and ports; ``destroy()`` removes them.
+    /// Ends the packet threads. Flows and ports go on, in the kernel or in a ``StandIn``; ``destroy()`` removes them.
     func stop()
 
     /// Removes the datapath with all flows and ports.

@@ -45,6 +45,7 @@ package struct NodeDirectory: Sendable {
     package var journalFile: String { path + "/flowstate.db" }
     package var logFile: String { path + "/log.db" }
     package var stateFile: String { path + "/state.db" }
+    package var standInSocket: String { path + "/stand-in.sock" }
 
     /// Key file of an authority. Only voters have it.
     package func authorityKeyFile(_ fingerprint: String) -> String { path + "/authority-\(fingerprint.prefix(16)).key" }

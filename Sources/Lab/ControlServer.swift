@@ -13,20 +13,7 @@ package final class ControlServer<Request: Decodable & Sendable, Response: Encod
     ///
     /// - Parameter answer: may block.
     package init(path: String, _ answer: @escaping @Sendable (Request) -> Response) throws {
-        let number = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | LinuxConstant.closeOnExec, 0)
-        if number < 0 { throw SystemError(errno, "make a socket") }
-        let descriptor = Descriptor(number)
-        unlink(path)
-        var address = try UnixAddress(path)
-        let bound = withUnsafePointer(to: &address.storage) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(number, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
-        if bound < 0 { throw SystemError(errno, "listen at \(path)") }
-        // Anybody who can write to the socket can change the network.
-        chmod(path, 0o600)
-        if listen(number, 16) < 0 { throw SystemError(errno, "listen at \(path)") }
+        let descriptor = try UnixSocket.listen(at: path)
         self.descriptor = descriptor
         self.path = path
         _ = try NamedThread("sel-control") { [descriptor] in
@@ -67,36 +54,14 @@ package enum ControlClient {
     package static func ask<Request: Encodable, Response: Decodable>(
         _ request: Request, at path: String, timeoutSeconds: Int = 10, as type: Response.Type = Response.self
     ) throws -> Response {
-        let number = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | LinuxConstant.closeOnExec, 0)
-        if number < 0 { throw SystemError(errno, "make a socket") }
-        let connection = Descriptor(number)
+        let connection = try UnixSocket.connect(to: path)
         var patience = timeval(tv_sec: timeoutSeconds, tv_usec: 0)
-        setsockopt(number, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
-        var address = try UnixAddress(path)
-        let connected = withUnsafePointer(to: &address.storage) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(number, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
-        if connected < 0 { throw SystemError(errno, "reach \(path)") }
+        setsockopt(connection.number, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
         ControlWire.write(try JSONEncoder().encode(request), connection)
         guard let line = ControlWire.readLine(connection) else {
             throw SystemError(ETIMEDOUT, "get an answer from \(path)")
         }
         return try JSONDecoder().decode(Response.self, from: line)
-    }
-}
-
-private struct UnixAddress {
-    var storage = sockaddr_un()
-
-    init(_ path: String) throws(SystemError) {
-        let bytes = Array(path.utf8)
-        guard bytes.count < MemoryLayout.size(ofValue: storage.sun_path) else {
-            throw SystemError(ENAMETOOLONG, "use \(path) for a socket")
-        }
-        storage.sun_family = sa_family_t(AF_UNIX)
-        withUnsafeMutableBytes(of: &storage.sun_path) { $0.copyBytes(from: bytes) }
     }
 }
 

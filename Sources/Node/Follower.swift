@@ -11,6 +11,7 @@ import Topology
 final class Follower: NodeService {
     private let agent: Agent
     private let replica: Replica
+    private let takeOverPorts: @Sendable () -> Void
     private let thread: SerialThread
     private let updates: PacedJob
     private struct Progress {
@@ -22,8 +23,8 @@ final class Follower: NodeService {
     /// Whether a task is scheduled that calls ``endLingering()``. Only jobs of `thread` use it.
     private nonisolated(unsafe) var hasLingering = false
 
-    init(_ agent: Agent, _ replica: Replica) throws(SystemError) {
-        (self.agent, self.replica) = (agent, replica)
+    init(_ context: NodeContext) throws(SystemError) {
+        (agent, replica, takeOverPorts) = (context.agent, context.replica, context.takeOverPorts)
         thread = try SerialThread("sel-follow")
         updates = try PacedJob(on: thread)
     }
@@ -36,7 +37,7 @@ final class Follower: NodeService {
     /// Applies the first topology, on the caller's thread.
     func start() {
         let topology = replica.state.topology
-        agent.apply(topology)
+        agent.apply(topology, beforePorts: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
 

@@ -38,7 +38,7 @@ final class HostWatch: NodeService {
         }
     }
 
-    /// Ends the repairs. The datapath then returns its interfaces to the host, and they must not be bound again.
+    /// Ends the repairs. The datapath then gives up its interfaces, and they must not be bound again.
     func stop() { isStopped.withLock { $0 = true } }
 
     /// Returns false after ``stop()``.

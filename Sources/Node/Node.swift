@@ -57,7 +57,7 @@ package final class Node: Sendable {
     /// - Parameter say: receives lines for the log.
     package init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {
         context = try NodeContext(configuration, say: say)
-        let follower = try Follower(context.agent, context.replica)
+        let follower = try Follower(context)
         let flowState = try StateService(context)
         let names = NameForwarder { [agent = context.agent] in agent.deliver($0, to: $1) }
         let vxlan = try VXLANService(context)
@@ -94,8 +94,9 @@ package final class Node: Sendable {
         tasks.withLock { $0 = services.map { service in Task { await service.run() } } }
     }
 
-    /// Removes all that a stopped node leaves running: the kernel's datapath, the host's routing daemon, legs, and containers' interfaces.
+    /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, legs, and containers' interfaces.
     package static func dismantle(_ directory: NodeDirectory) throws {
+        StandIn(of: directory) { print($0) }.hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
         try LegService.remove()
@@ -105,7 +106,7 @@ package final class Node: Sendable {
         _ = try KernelDatapath.removeRemains(of: NodeContext.datapathName)
     }
 
-    /// Stops the node. A kernel datapath keeps forwarding.
+    /// Stops the node. Its flows go on forwarding.
     package func stop() async {
         let tasks = self.tasks.withLock { $0 }
         for task in tasks { task.cancel() }

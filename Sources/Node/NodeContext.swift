@@ -20,6 +20,8 @@ final class NodeContext: Sendable {
     let replica: Replica
     /// Announces the host's own addresses and learns routes to other hosts; `nil` if not configured.
     let underlay: UnderlayDaemon?
+    /// Keeps the stand-in of an earlier run forwarding, if there is one.
+    private let standIn: StandIn.Hold?
     let agent: Agent
     let events: NodeEvents
     /// Monotonic nanoseconds.
@@ -41,6 +43,7 @@ final class NodeContext: Sendable {
         }
         certificates = try Certificates(
             configuration.directory, identity, lifetime: configuration.certificateLifetime)
+        standIn = StandIn(of: configuration.directory, say: say).hold()
         replica = try Replica(
             try Self.replicaConfiguration(configuration, identity, certificates), log: say)
         // The replica has locked the directory, so no other node uses these files. Routing starts before other sockets are opened,
@@ -66,6 +69,20 @@ final class NodeContext: Sendable {
             if applied.isEmpty || applied.contains(where: { !$0.objects.isEmpty }) { events.post(.topologyChanged) }
             if applied.isEmpty || applied.contains(where: \.changesLeases) { events.post(.leasesChanged) }
             if applied.isEmpty || applied.contains(where: \.changesCluster) { events.post(.clusterChanged) }
+        }
+    }
+
+    /// Ends what has forwarded since the last run, unless it is the kernel datapath that this run goes on with. Machines are cut off
+    /// from now until the ports are open, so call this as late as possible.
+    func takeOverPorts() {
+        standIn?.release()
+        guard agent.datapath.kind == .userspace else { return }
+        do {
+            if try KernelDatapath.removeRemains(of: Self.datapathName) {
+                say("removed the kernel datapath that an earlier run left")
+            }
+        } catch {
+            say("warning: the kernel datapath of an earlier run can't be removed, and may still forward: \(error)")
         }
     }
 
@@ -125,8 +142,9 @@ final class NodeContext: Sendable {
         return operations
     }
 
-    /// Opens the configured engine. Before the userspace engine, removes what the kernel's left: it would go on forwarding.
-    private static func openDatapath(_ configuration: NodeConfiguration, _ say: (String) -> Void) throws -> any Datapath
+    /// Opens the configured engine.
+    private static func openDatapath(_ configuration: NodeConfiguration, _ say: @escaping @Sendable (String) -> Void)
+        throws -> any Datapath
     {
         if configuration.datapath != .userspace {
             do {
@@ -136,18 +154,19 @@ final class NodeContext: Sendable {
                 say("using the userspace datapath: \(error)")
             }
         }
-        do {
-            if try KernelDatapath.removeRemains(of: datapathName) {
-                say("removed the kernel datapath that an earlier run left")
-            }
-        } catch {
-            say("warning: the kernel datapath of an earlier run can't be removed, and may still forward: \(error)")
-        }
-        return try UserspaceDatapath(threads: configuration.threads, joinsSegments: configuration.joinsSegments)
+        return try UserspaceDatapath(
+            threads: configuration.threads, joinsSegments: configuration.joinsSegments,
+            standIn: StandIn(of: configuration.directory, say: say))
     }
 
     /// Name of the kernel datapath and its internal interface.
     static let datapathName = "selvage"
+}
+
+extension StandIn {
+    init(of directory: NodeDirectory, say: @escaping @Sendable (String) -> Void) {
+        self.init(socket: directory.standInSocket, nodeFile: directory.logFile, say: say)
+    }
 }
 
 /// Wildcard address and port to listen on for one of the node's addresses: `::`, which includes IPv4, or `0.0.0.0`.

@@ -77,8 +77,7 @@ longest() {
         function answer(n) { if (n - last - 1 > most) most = n - last - 1; if (n > last) last = n } END { print most + 0 }' "$work/ping"
 }
 
-# cuts COMMAND...: runs it while vm2 pings vm1 20 times a second, and until 40 more were answered. No second may pass without an answer,
-# or as many milliseconds as `most` says.
+# cuts COMMAND...: runs it while vm2 pings vm1 20 times a second, and until 40 more were answered. No second may pass without an answer.
 # Only pings that were lost count, not late ones: an emulated host stands still at times, and what is on its way to it waits.
 cuts() {
     local ping status
@@ -89,7 +88,7 @@ cuts() {
     at h2 sh -c 'kill -INT $(cat /run/ping)'; wait $ping
     tail -n 3 "$work/ping"
     seen=$(($(longest) * 50))
-    [ "$seen" -lt "${most:-1000}" ] || status=1
+    [ "$seen" -lt 1000 ] || status=1
     seen="cut off for $seen ms"
     ! grep -q DUP "$work/ping" || { status=1; seen="$seen, pings answered twice"; }
     return $status

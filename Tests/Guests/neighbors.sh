@@ -15,9 +15,6 @@ kept_away() { at vm1 ping -c 5 -i 0.2 -W 2 fe80::1%eth0 | tee /dev/stderr | grep
 # says PATTERN: a line of the node's problems has it.
 says() { at h1 selvage status --host h1 | grep ^problem | tee /dev/stderr | grep -qiE -- "$1"; }
 
-# The userspace engine stops with its node. A restart takes 0.3 s on a real processor, and 25 times as long on an emulated one.
-# So this bound only shows that machines come back by themselves; Tests/Lab/restarts.sh holds the second.
-slow_restart=15000
 restarted() { call h1 restart && soon runs h1 "$engine"; }
 
 for engine in kernel userspace; do
@@ -34,13 +31,14 @@ for engine in kernel userspace; do
     [ $engine = userspace ] || check "$engine: the node names the datapath" soon says 'datapath|open ?vswitch'
 
     happens "systemd-networkd restarts" systemctl restart systemd-networkd
-    most=$([ $engine = kernel ] || echo $slow_restart) check "$engine: the node restarts" cuts restarted; mended
+    check "$engine: the node restarts" cuts restarted; mended
     check "$engine: machines don't reach their host in the end" kept_away
     at h1 ovs-vsctl --timeout=30 --if-exists del-br br0
 done
 
 check "tunnels by vxlan" tunnel vxlan
 for engine in kernel userspace kernel; do
-    most=$slow_restart check "h1 changes to the $engine engine" cuts engine h1 $engine; mended
+    check "h1 changes to the $engine engine" cuts engine h1 $engine; mended
+    check "machines don't reach their host after that" kept_away
 done
 finish

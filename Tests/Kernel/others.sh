@@ -52,5 +52,15 @@ check "the userspace engine removes what the kernel's left" gone
 check "machines reach each other through it" eventually 10 reached
 at a ping -c 3 -i 0.2 -W 2 10.0.2.21 >"$WORK/ping"
 check "no packet comes twice" test "$(grep -c 'DUP!' "$WORK/ping")" = 0
+
+# Back again. The stand-in of the userspace engine forwards while the next node starts.
+at a ping -c 100 -i 0.05 -W 2 10.0.2.21 >"$WORK/ping" & ping=$!
+eventually 5 grep -q 'bytes from' "$WORK/ping"
+kill "${NODE[h1]}"; wait "${NODE[h1]}" 2>/dev/null
+node h1 --datapath kernel
+wait $ping
+grep 'packet loss' "$WORK/ping"
+check "a change of the engine cuts machines off for less than a second" test "$(grep -c 'bytes from' "$WORK/ping")" -gt 80
+check "no packet comes twice then" test "$(grep -c 'DUP!' "$WORK/ping")" = 0
 kill "$(cat "$WORK/vs.pid")" "$(cat "$WORK/db.pid")"
 finish

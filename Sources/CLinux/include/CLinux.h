@@ -160,6 +160,13 @@ struct cl_spawn {
 // Starts a process; returns its id or -errno. Only async-signal-safe calls are made between fork and exec.
 int cl_spawn_process(const struct cl_spawn *spawn);
 
+// Copies this process, with the calling thread only. The copy has no descriptors but `kept` (ascending), /dev/null for standard input
+// and output, the name `name`, and ends by SIGALRM after `seconds`. Returns 0 in the copy; here its id, once it has closed the other
+// descriptors, or -errno.
+int cl_fork_keeping(const int *kept, size_t count, const char *name, unsigned seconds);
+// A descriptor that can be read once somebody has opened, moved or removed the file; or -errno.
+int cl_watch_file(const char *path);
+
 // Splits off the first process of a new world: user namespace (when map_user), mounts, network, processes, IPC, names.
 // It runs the program as process 1 of that world; the id in the caller's world is returned, or -errno.
 // `stage` receives what failed: 1 user namespace, 2 id maps, 3 the others, 4 the program.

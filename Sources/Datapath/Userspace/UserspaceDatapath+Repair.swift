@@ -12,7 +12,7 @@ extension UserspaceDatapath {
         var damage = HostDamage()
         let authors = chains.authors()
         let (isRunning, ports) = state.withLock { (!$0.threads.isEmpty, $0.ports) }
-        // After `stop()`, the interfaces belong to the host again.
+        // After `stop()`, the interfaces belong to the host again, or to a stand-in.
         guard isRunning else { return damage }
         damage.note(shaper.change())
         let inventory = HostInventory(ports.compactMapValues(\.interface))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Glibc
 import Linux
 import Netlink
 import Synchronization
@@ -33,48 +34,68 @@ package final class UserspaceDatapath: Datapath {
     let shaper = UnderlayShaper()
     private let closing: SerialThread
 
-    private let joinsSegments: Bool
+    let joinsSegments: Bool
+    private let standIn: StandIn?
 
     /// Makes an engine with this many packet threads, at least one.
     ///
-    /// - Parameter joinsSegments: whether the kernel or the card cuts large packets that enter tunnels (`UDP_SEGMENT`).
-    package init(threads: Int, joinsSegments: Bool = true) throws {
+    /// - Parameters:
+    ///   - joinsSegments: whether the kernel or the card cuts large packets that enter tunnels (`UDP_SEGMENT`).
+    ///   - standIn: forwards after ``stop()``.
+    package init(threads: Int, joinsSegments: Bool = true, standIn: StandIn? = nil) throws {
         precondition(threads > 0, "a datapath needs a packet thread")
-        self.joinsSegments = joinsSegments
+        (self.joinsSegments, self.standIn) = (joinsSegments, standIn)
         workers = try (0..<threads).map { _ in try Worker() }
         closing = try SerialThread("sel-close")
     }
 
-    /// Always empty: flows end with the process.
+    /// Always empty: the flows of an earlier run end with it, or with its ``StandIn``.
     package func inheritedFlows() throws -> [InheritedFlow] { [] }
 
     package func start(_ makeHandler: (Int) -> any UpcallHandler) throws {
         for (index, worker) in workers.enumerated() { worker.handler = makeHandler(index) }
+        try startThreads()
+    }
+
+    private func startThreads() throws {
         try state.withLock { state in
             precondition(state.threads.isEmpty, "started twice")
             for (index, worker) in workers.enumerated() {
+                worker.isStopping.store(false, ordering: .relaxed)
                 state.threads.append(try NamedThread("sel-packets-\(index)") { worker.run() })
             }
         }
     }
 
-    /// Ends the threads and returns the interfaces to the host. Flows and ports end with the process.
-    package func stop() {
+    private func endThreads() {
         for worker in workers { worker.isStopping.store(true, ordering: .relaxed) }
         wake()
-        let threads = state.withLock { state in
-            let threads = state.threads
-            state.threads = []
-            return threads
+        for thread in state.withLock({ exchange(&$0.threads, with: []) }) { thread.join() }
+    }
+
+    /// Ends the threads, and leaves ports and flows to a ``StandIn``. Without one, returns the interfaces to the host.
+    package func stop() {
+        endThreads()
+        for worker in workers { worker.handler = nil }
+        let ports = state.withLock { Array($0.ports.values) }
+        guard let standIn, ports.contains(where: { $0.interface != nil }) else { return giveBack(ports) }
+        let kept = ports.flatMap(\.descriptors) + workers.flatMap { [$0.epoll, $0.wakeup] }
+        let isRunning = standIn.start(keeping: kept.map(\.number), forward: startThreads) { isLast in
+            endThreads()
+            for port in ports where port.interface == nil { for socket in port.descriptors { close(socket.number) } }
+            // The next node finds the interfaces closed to the host, and machines never reach the host in between.
+            if isLast { giveBack(ports) }
         }
-        for thread in threads { thread.join() }
-        for port in state.withLock({ Array($0.ports.values) }) { giveBack(port.specification) }
+        if !isRunning { giveBack(ports) }
     }
 
     deinit { closing.finish() }
 
-    /// Ends the threads. There is nothing else to remove, because flows and ports end with the process.
-    package func destroy() throws { stop() }
+    /// Ends the threads and returns the interfaces to the host. Flows and ports end with the process.
+    package func destroy() throws {
+        endThreads()
+        giveBack(state.withLock { Array($0.ports.values) })
+    }
 
     package func wake() {
         for worker in workers { cl_eventfd_signal(worker.wakeup.number) }
@@ -102,106 +123,8 @@ package final class UserspaceDatapath: Datapath {
         }
     }
 
-    /// A port whose sockets are open, but which no worker has yet.
-    private struct OpenPort: Sendable {
-        var specification: PortSpecification
-        var record: UncheckedBox<WorkerPort>
-        /// Those of ``descriptors`` that the port sends through.
-        var senders: [Int32]
-        var descriptors: [Descriptor]
-        var interface: HostInventory.PortInterface?
-        var warning: String?
-    }
-
     private final class Opened: Sendable {
         let results = Mutex<[Int: Result<OpenPort, any Error>]>([:])
-    }
-
-    private func open(_ specification: PortSpecification, _ links: LinkStack) throws -> OpenPort {
-        var record = WorkerPort()
-        var senders: [Int32] = []
-        var descriptors: [Descriptor] = []
-        var interface: HostInventory.PortInterface?
-        var warning: String?
-        switch specification {
-        case .interface(let name):
-            let index = try SystemError.check(cl_interface_index(name), "find interface \(name)")
-            try SystemError.check(cl_interface_up(name), "bring interface \(name) up")
-            record.descriptor = try SystemError.check(
-                cl_packet_socket(index, Int32(UserspaceLimits.socketBuffer)), "open a packet socket on \(name)")
-            descriptors.append(Descriptor(record.descriptor))
-            senders = [
-                try SystemError.check(
-                    cl_packet_sender(index, Int32(UserspaceLimits.socketBuffer)), "open a packet socket on \(name)")
-            ]
-            descriptors.append(Descriptor(senders[0]))
-            _ = cl_interface_promiscuous(record.descriptor, index)
-            var ring = cl_ring()
-            try SystemError.check(
-                cl_ring_open(
-                    &ring, record.descriptor, UInt32(UserspaceLimits.slotSize), UInt32(UserspaceLimits.slots)),
-                "make the receive ring of \(name)")
-            record.ring = .allocate(capacity: 1)
-            record.ring?.initialize(to: ring)
-            // Guests must not reach this host's own stack around the virtual network. They could use its services, or reach other
-            // tenants with forged tunnel packets.
-            let vlans = links.vlans(on: name)
-            interface = HostInventory.PortInterface(name, index: index, isGuarded: true, passing: vlans)
-            do { try IngressGuard().close(name, except: vlans) } catch {
-                interface?.passing = nil
-                warning = Self.warning(ofOpen: "\(error)")
-            }
-        case .gre(let local):
-            record.encapsulation = .gre
-            record.local = local.bits
-            record.mtu = room(in: local, beside: 20 + GRE.headerLength)
-            record.descriptor = try SystemError.check(
-                cl_raw_socket(Int32(IPProtocol.gre), local.bits, Int32(UserspaceLimits.socketBuffer)),
-                "open a raw socket for GRE on \(local)")
-        case .collector(let collector):
-            record.local = collector.local.bits
-            record.remote = collector.remote.bits
-            switch collector.encapsulation {
-            case .gre(let key): (record.encapsulation, record.id) = (.greCollector, key)
-            case .erspan(let session): (record.encapsulation, record.id) = (.erspanCollector, UInt32(session))
-            }
-            record.descriptor = try SystemError.check(
-                cl_raw_socket(Int32(IPProtocol.gre), collector.local.bits, Int32(UserspaceLimits.socketBuffer)),
-                "open a raw socket for copies to \(collector.remote)")
-            // Receive from the collector only, or the socket would get the tunnels' packets as well.
-            try SystemError.check(
-                cl_connect_ipv4(record.descriptor, collector.remote.bits), "find a route to \(collector.remote)")
-        case .vxlan(let local, let port):
-            record.encapsulation = .vxlan
-            record.local = local.bits
-            record.mtu = room(in: local, beside: 28 + VXLAN.headerLength)
-            record.joinsSegments = joinsSegments
-            record.udpPort = port
-            record.descriptor = try SystemError.check(
-                cl_udp_socket(local.bits, port, Int32(UserspaceLimits.socketBuffer)),
-                "open UDP port \(port) for VXLAN on \(local)")
-            descriptors.append(Descriptor(record.descriptor))
-            for _ in 0..<UserspaceLimits.sourcePorts {
-                let sender = try SystemError.check(
-                    cl_udp_sender(local.bits, Int32(UserspaceLimits.socketBuffer)),
-                    "open a UDP port to send VXLAN from on \(local)")
-                senders.append(sender)
-                descriptors.append(Descriptor(sender))
-            }
-        }
-        if senders.isEmpty {
-            descriptors.append(Descriptor(record.descriptor))
-            senders = [record.descriptor]
-        }
-        return OpenPort(
-            specification: specification, record: UncheckedBox(record), senders: senders, descriptors: descriptors,
-            interface: interface, warning: warning)
-    }
-
-    /// Size of the largest layer 3 packet that fits into a tunnel packet from `local`, bytes.
-    private func room(in local: IPv4Address, beside headers: Int) -> Int {
-        let mtu = Int(cl_mtu_at(local.bits))
-        return max(576, (mtu > 0 ? mtu : 1500) - headers - 14)
     }
 
     private func register(_ port: OpenPort) throws -> PortNumber {
@@ -264,6 +187,8 @@ package final class UserspaceDatapath: Datapath {
         // at once, because its address may be needed again.
         if case .interface = removed.specification { closing.add { _ = removed } }
     }
+
+    private func giveBack(_ ports: [Port]) { for port in ports { giveBack(port.specification) } }
 
     private func giveBack(_ specification: PortSpecification) {
         // If the interface was removed, its chain is gone too.
@@ -384,7 +309,7 @@ package final class UserspaceDatapath: Datapath {
 }
 
 /// Carries a value of plain records to a worker thread.
-private struct UncheckedBox<Value>: @unchecked Sendable {  // handed over once, never touched after
+struct UncheckedBox<Value>: @unchecked Sendable {  // handed over once, never touched after
     let value: Value
     init(_ value: Value) { self.value = value }
 }

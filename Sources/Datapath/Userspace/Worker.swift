@@ -64,7 +64,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
 
     /// Whether the kernel accepts a priority for each datagram, which selects its queue.
     let takesPriority = UserspaceDatapath.takesPriority
-    private let epoll: Descriptor
+    let epoll: Descriptor
     let table = FlowTable()
     let ports: UnsafeMutablePointer<WorkerPort>
     /// Indexed by meter number. All workers have the same ones.
