@@ -56,6 +56,7 @@ package final class Supervisor: Sendable {
             try SystemError.check(cl_mount_private(), "make the mounts of the lab private")
             // Swift's thread pool looks its threads up in /proc, and crashes in that of another PID namespace.
             if cl_mount_proc() < 0 { throw Lab.coveredProc }
+            keepNiceness()
             try supervisor.build(file)
             let server = try ControlServer<LabRequest, LabResponse>(path: supervisor.directory.socket) { request in
                 supervisor.answer(request)
@@ -70,6 +71,13 @@ package final class Supervisor: Sendable {
             _ = say("\(error)")
             return 1
         }
+    }
+
+    /// Makes `nice selvage lab up` count. The lab is a session of its own, and most kernels share processors among sessions first,
+    /// whatever the nice values of their processes are (sched(7), "The autogroup feature").
+    private static func keepNiceness() {
+        let niceness = getpriority(Int32(PRIO_PROCESS.rawValue), 0)
+        if niceness > 0 { try? "\(niceness)".write(toFile: "/proc/self/autogroup", atomically: false, encoding: .utf8) }
     }
 
     private func waitForEnd() {

@@ -19,7 +19,7 @@ stretch "as it is"
 read -r one two < <(share)
 echo "h1 sent $one and $two bytes in a second by its two cards"
 # What nodes tell each other and BFD are some thousand bytes a second.
-least=$((connections * 50000 / ${EVERY:-10}))
+least=$((connections * 50000 / EVERY))
 [ "$one" -gt $least ] && [ "$two" -gt $least ] || fail "flows are not shared among both"
 
 quietly at h1 ip link set eth1 down

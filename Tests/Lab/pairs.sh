@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Connections between all hosts of a lab with machines app1-app3 and db1-db3, in the direction of the db's, that go on to the end; sourced when
 # the lab is up, with $connections (of each pair) and $most (milliseconds).
+# At 10 ms the talkers alone keep one processor busy.
+export EVERY=${EVERY:-25}
 for db in db1 db2 db3; do at acme/db/$db python3 "$here/talkers.py" serve 9000 >"$work/$db" 2>&1 & done
 for db in db1 db2 db3; do says "$work/$db" ready || fail "nobody listens at $db"; done
 pairs="app1:12 app1:13 app2:11 app2:13 app3:11 app3:12"

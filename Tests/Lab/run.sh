@@ -35,8 +35,10 @@ script() {      # script NAME FILE [VARIABLE=VALUE...]
 at_once=$(($(nproc) + 1))
 quiet() {
     while [ "$(jobs -rp | wc -l)" -ge $at_once ]; do wait -n; done
-    whole "$@" &
+    whole modestly "$@" &
 }
+# modestly COMMAND...: in a subshell; it yields the processors to the lab that is timed.
+modestly() { renice --priority 5 --pid $BASHPID >/dev/null; "$@"; }
 # whole COMMAND...: notes that it began, and that it ran to its end: a shell that dies in between must not pass for a success.
 whole() { echo "$*" >>"$work/begun"; "$@"; echo "$*" >>"$work/ended"; }
 
@@ -97,6 +99,7 @@ quiet_labs() {
     quiet script "groups that machines join" multicast.sh
     quiet script "firewalls in line" services.sh
     quiet script "other programs on the same host" others.sh
+    quiet script "a node that is stopped while its flows go on" standin.sh
     quiet script "copies for analyzers" mirrors.sh
     quiet script "records of flows" records.sh
     quiet script "an address that two machines stand for" failover.sh
