@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Settings that few ports have. They lie behind one reference, so that the others are small: a cluster keeps 100,000 ports,
-/// and copies one with each change.
+/// Settings that few ports have. They lie behind one reference, so that the others are small: a cluster keeps 100,000 ports.
 final class RareSettings: Sendable, Equatable {
     struct Fields: Sendable, Equatable {
         var filters = Filters()

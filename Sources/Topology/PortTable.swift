@@ -74,7 +74,7 @@ package struct PortTable: Sendable, Equatable {
                 count -= 1
             }
             if let port = newValue {
-                devices[path.device, default: [:]][path.name] = SharedValue(port)
+                devices[path.device, default: [:]][path.name] = port.storage
                 bind(port)
                 count += 1
             } else {
@@ -241,8 +241,4 @@ package struct PortTable: Sendable, Equatable {
 
 extension Port {
     fileprivate var isLinked: Bool { if case .peer = attachment { true } else { false } }
-}
-
-extension Shared {
-    fileprivate var port: Port { `as`(Port.self) }
 }

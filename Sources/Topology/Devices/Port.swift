@@ -17,44 +17,90 @@ package struct Port: Sendable, Equatable {
         case router
     }
 
-    package var path: PortPath
-    package var kind: Kind
-    package var isEnabled = true
-    package var attachment: Attachment = .none
+    var storage: PortStorage
+
+    package var path: PortPath {
+        get { storage.fields.path }
+        set { ownStorage().fields.path = newValue }
+    }
+    package var kind: Kind {
+        get { storage.fields.kind }
+        set { ownStorage().fields.kind = newValue }
+    }
+    package var isEnabled: Bool {
+        get { storage.fields.isEnabled }
+        set { ownStorage().fields.isEnabled = newValue }
+    }
+    package var attachment: Attachment {
+        get { storage.fields.attachment }
+        set { ownStorage().fields.attachment = newValue }
+    }
     /// The MAC of the port itself (router) or of the machine behind it (bridge, exterior).
-    package var mac: MACAddress
+    package var mac: MACAddress {
+        get { storage.fields.mac }
+        set { ownStorage().fields.mac = newValue }
+    }
     /// Addresses of the port itself (router) or of the machine behind it (bridge, exterior).
-    package var addresses: [InterfaceAddress] = []
+    package var addresses: [InterfaceAddress] {
+        get { storage.fields.addresses }
+        set { ownStorage().fields.addresses = newValue }
+    }
     /// VLAN handling, for bridge ports.
-    package var vlan: VLANMode = .access(0)
+    package var vlan: VLANMode {
+        get { storage.fields.vlan }
+        set { ownStorage().fields.vlan = newValue }
+    }
     /// The tunnel key under which frames for this port travel; 24 bits, unique among ports and flood keys.
-    package var tunnelKey: UInt32 = 0
+    package var tunnelKey: UInt32 {
+        get { storage.fields.tunnelKey }
+        set { ownStorage().fields.tunnelKey = newValue }
+    }
     /// Port groups of its tenant that it is in.
-    package var groups: Set<String> = []
+    package var groups: Set<String> {
+        get { storage.fields.groups }
+        set { ownStorage().fields.groups = newValue }
+    }
     /// The port's security groups, named within its tenant. Empty allows all traffic.
-    package var security: Set<String> = []
+    package var security: Set<String> {
+        get { storage.fields.security }
+        set { ownStorage().fields.security = newValue }
+    }
     /// Sources that security groups allow besides ``mac`` and ``addresses``.
-    package var allowed: Set<AllowedAddress> = []
+    package var allowed: Set<AllowedAddress> {
+        get { storage.fields.allowed }
+        set { ownStorage().fields.allowed = newValue }
+    }
     /// The interface where ``mac`` was learned from the machine, by its mark (`interfaceMark`). 0: the port moved together with
     /// its machine, and the new host hasn't marked the interface yet. `nil`: the MAC wasn't learned.
-    package var learnedAt: UInt32?
+    package var learnedAt: UInt32? {
+        get { storage.fields.learnedAt }
+        set { ownStorage().fields.learnedAt = newValue }
+    }
     /// The binding that the last `apply` configured; `nil`: none. See ``RunningState``.
-    package var appliedBinding: RunningState.Binding?
+    package var appliedBinding: RunningState.Binding? {
+        get { storage.fields.appliedBinding }
+        set { ownStorage().fields.appliedBinding = newValue }
+    }
     /// See `Port+RareSettings.swift`.
-    var rare: RareSettings?
+    var rare: RareSettings? {
+        get { storage.fields.rare }
+        set { ownStorage().fields.rare = newValue }
+    }
 
     /// A port with a MAC made of its name, see ``derivedMAC(for:)``.
-    package init(path: PortPath, kind: Kind) {
-        self.path = path
-        self.kind = kind
-        self.mac = Port.derivedMAC(for: path)
-    }
+    package init(path: PortPath, kind: Kind) { self.init(path: path, kind: kind, mac: Port.derivedMAC(for: path)) }
 
     /// An unattached port whose MAC is known.
     init(path: PortPath, kind: Kind, mac: MACAddress) {
-        self.path = path
-        self.kind = kind
-        self.mac = mac
+        self.init(PortStorage(PortStorage.Fields(path: path, kind: kind, mac: mac)))
+    }
+
+    init(_ storage: PortStorage) { self.storage = storage }
+
+    /// The storage, which no other port shares.
+    private mutating func ownStorage() -> PortStorage {
+        if !isKnownUniquelyReferenced(&storage) { storage = PortStorage(storage.fields) }
+        return storage
     }
 
     /// Whether the machine's MAC is neither configured nor learned yet. Until then ``mac`` is only a suggestion.

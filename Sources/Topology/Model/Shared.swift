@@ -3,9 +3,9 @@
 /// A boxed value. Copying a tree node costs one retain per value, and the compiler specializes only one tree type. With
 /// one per value type, this module took 50% longer to build.
 ///
-/// Sendable because its only subclass holds one Sendable constant.
+/// Sendable because its subclasses hold Sendable values that never change while they are shared.
 class Shared: @unchecked Sendable, Equatable {
-    fileprivate func equals(_ other: Shared) -> Bool { false }
+    func equals(_ other: Shared) -> Bool { false }
 
     static func == (a: Shared, b: Shared) -> Bool { a === b || a.equals(b) }
 }
@@ -16,7 +16,7 @@ final class SharedValue<Value: Sendable & Equatable>: Shared, @unchecked Sendabl
 
     init(_ value: Value) { self.value = value }
 
-    override fileprivate func equals(_ other: Shared) -> Bool { value == other.as(Value.self) }
+    override func equals(_ other: Shared) -> Bool { value == other.as(Value.self) }
 }
 
 extension Shared {
