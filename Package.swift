@@ -22,9 +22,12 @@ let strict: [SwiftSetting] =
 let small =
     strict + [.unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))]
 
+/// For rooms that work on each change, but not on each packet: less is inlined. They take a fifth less time to compile.
+let compact = strict + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+
 /// For rooms whose lookups lie on the path of a packet: other rooms inline the small and the generic ones. `@inlinable` would
 /// do the same only if every record and field that a lookup touches were public.
-let inlined = strict + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
+let inlined: [SwiftSetting] = [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [
@@ -70,14 +73,16 @@ let package = Package(
 
         // Floor 1: words of the wire, and the kernel's doors.
         room("Wire"),
-        room("Fields", ["Wire"]),
+        room("Fields", ["Wire"], compact),
         room("Linux", ["CLinux"]),
-        room("Netlink", ["Wire", "CLinux", "Linux", "CNetlink"]),
+        room("Netlink", ["Wire", "CLinux", "Linux", "CNetlink"], compact),
         room("SQLite", ["CSQLite"]),
         room("TLS", ["COpenSSL", .product(name: "NIOCore", package: "swift-nio")]),
 
         // Floor 2: what tenants and operators draw.
-        room("Topology", ["Wire", "Fields", .product(name: "HashTreeCollections", package: "swift-collections")]),
+        room(
+            "Topology", ["Wire", "Fields", .product(name: "HashTreeCollections", package: "swift-collections")], compact
+        ),
         // ... and how a cluster agrees on it.
         room("Consensus", ["Wire"]),
         // ... and how nodes tell each other of flows.
@@ -85,9 +90,10 @@ let package = Package(
 
         // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
         room(
-            "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")], inlined
+            "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")],
+            compact + inlined
         ),
-        room("FlowTables", ["Wire", "Topology"], inlined),
+        room("FlowTables", ["Wire", "Topology"], strict + inlined),
         room("Datapath", ["Wire", "Linux", "Netlink", "CLinux", "CNetlink"]),
         room(
             "Store",
@@ -95,7 +101,7 @@ let package = Package(
                 "Wire", "Fields", "Topology", "Consensus", "SQLite", "TLS", "Linux",
                 .product(name: "HashTreeCollections", package: "swift-collections"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
+            ], compact),
         room("Manifest", ["Wire", "Fields", "Topology", .product(name: "Yams", package: "Yams")], small),
         // ... and which ports and addresses machines get when they start.
         room("Machines", ["Wire", "Fields", "Topology"], small),
