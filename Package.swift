@@ -27,7 +27,7 @@ let compact = strict + [.unsafeFlags(["-Osize"], .when(configuration: .release))
 
 /// For rooms whose lookups lie on the path of a packet: other rooms inline the small and the generic ones. `@inlinable` would
 /// do the same only if every record and field that a lookup touches were public.
-let inlined: [SwiftSetting] = [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
+let inlined = strict + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [
@@ -91,9 +91,9 @@ let package = Package(
         // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
         room(
             "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")],
-            compact + inlined
+            inlined
         ),
-        room("FlowTables", ["Wire", "Topology"], strict + inlined),
+        room("FlowTables", ["Wire", "Topology"], inlined),
         room("Datapath", ["Wire", "Linux", "Netlink", "CLinux", "CNetlink"]),
         room(
             "Store",

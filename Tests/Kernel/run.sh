@@ -29,14 +29,14 @@ guest() {   # guest OUTPUT COMMAND...
 at_once=$(($(nproc) > 1 ? 2 : 1))
 # The longest come first, so that both places are busy until the end.
 run bash labs.sh
+# A guest has one CPU and stands still at times: hence labs get more room than elsewhere.
+DATAPATH=kernel MOST=100 run bash ../Lab/migrate.sh "$SELVAGE"
 DATAPATH=kernel run bash ../Lab/connections.sh "$SELVAGE"
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh
 run bash others.sh
 run bash offloads.sh userspace
-# Labs with the kernel's datapath. A guest has one CPU and stands still at times: hence more room than elsewhere.
 export DATAPATH=kernel
-MOST=100 run bash ../Lab/migrate.sh "$SELVAGE"
 if [ -n "$depth" ]; then
     run bash two-hosts.sh gre
     run bash two-hosts.sh vxlan
