@@ -54,6 +54,10 @@ class Writer(threading.Thread):
 
 
 def restart(c, name, binary):
+    """As a service manager does it; n3's node is killed."""
+    if name != "n3":
+        c.processes[name].terminate()
+        c.processes[name].wait(20)
     c.kill(name)
     c.binary = binary
     c.start(name)
@@ -81,16 +85,19 @@ def refused(c, node, word):
     raise AssertionError(f"the upgrade was finished in spite of {word}")
 
 
-def upgrade(c, writer, new, old):
+def upgrade(c, writer, machine, new, old):
     for name in NODES:
         restart(c, name, new)
         writer.goes_on(f"with {name} new")
         if name == "n2" and old != new:
             wait_for(lambda: sum(n["version"] == c.version for n in c.status("n1")["nodes"]) == 2, 20, "n2 tells its version")
             refused(c, "n1", "n3 runs")
-            restart(c, "n2", old)
-            writer.goes_on("with n2 as it was")
-            restart(c, "n2", new)
+            # n1 has a machine, so its node leaves a stand-in that the older one doesn't know.
+            restart(c, "n1", old)
+            writer.goes_on("with n1 as it was")
+            answers = machine.run("ping", "-c", "3", "-i", "0.2", "-w", "5", "10.0.1.13")
+            assert "DUP" not in answers, "the stand-in forwards beside the older node"
+            restart(c, "n1", new)
         if name != NODES[-1]:
             # With both kinds of leaders.
             c.ask(name, "cluster", "transfer", name)
@@ -121,7 +128,7 @@ def main(new, old):
             assert talker.stdout.readline() == "connected\n", "the machines don't reach each other"
             c.version = subprocess.run([new, "--version"], capture_output=True, text=True).stdout.strip()
             writer = Writer(c)
-            upgrade(c, writer, new, old)
+            upgrade(c, writer, one, new, old)
             writer.end()
             assert talker.poll() is None and server.poll() is None, "the connection ended"
             one.run("ping", "-c", "3", "-i", "0.2", "-W", "2", "10.0.1.13")

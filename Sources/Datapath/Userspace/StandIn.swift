@@ -60,7 +60,7 @@ package struct StandIn: Sendable {
             let process = cl_fork_keeping(kept, kept.count, "selvage-standin", UInt32(3 * Self.patience))
             if try SystemError.check(process, "start a process") == 0 {
                 if (try? forward()) != nil { end(!awaitNode(listener, opened)) }
-                // Others would wait for the kernel to close the packet sockets: a grace period of RCU for each.
+                // Tell the node now: the exit closes the packet sockets first, and each takes a grace period of RCU.
                 close(listener.number)
                 _exit(0)
             }
