@@ -81,6 +81,7 @@ longest() {
 # Only pings that were lost count, not late ones: an emulated host stands still at times, and what is on its way to it waits.
 cuts() {
     local ping status
+    : >"$work/ping"
     at vm2 sh -c 'echo $$ >/run/ping; exec ping -n -i 0.05 10.0.1.11' >"$work/ping" 2>&1 & ping=$!
     eventually 10 answered 20 || { echo "no answers before: $*"; tail -n 3 "$work/ping"; }
     "$@"; status=$?

@@ -19,6 +19,7 @@ serve() {   # serve MACHINE PORT: something listens there
 }
 sees() {   # sees MACHINE FILTER COMMAND...: while the command runs, the machine gets a packet that the filter is for
     local machine=$1 filter=$2; shift 2
+    : >"$WORK/dump.err"
     at "$machine" timeout 10 tcpdump -Z root -nni eth0 -c 1 "$filter" >"$WORK/dump" 2>"$WORK/dump.err" &
     local dump=$!
     eventually 5 grep -qs 'listening on' "$WORK/dump.err" || return 1

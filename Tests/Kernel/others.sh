@@ -54,6 +54,7 @@ at a ping -c 3 -i 0.2 -W 2 10.0.2.21 >"$WORK/ping"
 check "no packet comes twice" test "$(grep -c 'DUP!' "$WORK/ping")" = 0
 
 # Back again. The stand-in of the userspace engine forwards while the next node starts.
+: >"$WORK/ping"
 at a ping -c 100 -i 0.05 -W 2 10.0.2.21 >"$WORK/ping" & ping=$!
 eventually 5 grep -q 'bytes from' "$WORK/ping"
 kill "${NODE[h1]}"; wait "${NODE[h1]}" 2>/dev/null

@@ -33,7 +33,8 @@ up() {
     [ -z "${DATAPATH:-}" ] || grep -q " $DATAPATH datapath" "$work/out" || fail "it is not the $DATAPATH datapath"
 }
 
-# says FILE PATTERN [SECONDS]: waits (30 s) until a line of the file has the pattern.
+# says FILE PATTERN [SECONDS]: waits (30 s) until a line of the file has the pattern. Empty a file that is used again first: a command
+# in the background may do that only after this has read the old lines.
 says() { eventually "${3:-30}" grep -qs -- "$2" "$1"; }
 
 # Conditions for eventually; they keep the command's output for a failure.
@@ -81,6 +82,7 @@ now() { date +%s%3N; }
 # process_at PLACE: a process there, by its number in the lab, that lives for a while; ip link's netns takes it.
 process_at() {
     local file=$work/process.${1//\//.}
+    rm -f "$file"
     at "$1" sh -c 'echo $$; exec sleep 1000' >"$file" 2>/dev/null &
     says "$file" . || { echo "nothing runs at $1" >&2; return 1; }
     cat "$file"

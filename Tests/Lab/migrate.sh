@@ -32,6 +32,7 @@ eventually 10 prints :5201 at acme/db/peer ss -Hltn
 
 # The longest run of pings, one each millisecond, that were not answered while something is done.
 gap() {
+    : >"$work/ping"
     at acme/db/peer ping -n -i 0.001 -c 2500 -W 1 10.0.1.11 >"$work/ping" 2>&1 &
     local ping=$!
     eventually 2 grep -q 'bytes from .*icmp_seq=300 ' "$work/ping"

@@ -30,6 +30,7 @@ YAML
 up
 capture() { # PLACE FILE FILTER...: what comes there, until the end
     local place=$1 file=$2; shift 2
+    rm -f "$file" "$file.err"
     at "$place" timeout 900 tcpdump -U --immediate-mode -l -n -e -v -i eth0 "$@" >"$file" 2>"$file.err" &
     says "$file.err" 'listening on' || fail "tcpdump at $place: $(cat "$file.err")"
 }
@@ -54,6 +55,7 @@ h3=$(at h3 ip -4 -br addr show dev eth0 | awk '{ split($3, a, "/"); print a[1] }
 came() { at acme/office/desk ping -c 1 -W 1 10.0.1.12 >"$work/out"; grep -q . "$1"; }
 analyze() { # FILE FIELDS...: frames of GRE at the collector, decoded
     local file=$1; shift
+    rm -f "$file" "$file.err"
     at h3 timeout 120 tshark -l -n -i eth0 -f 'ip proto 47' -T fields $(printf -- '-e %s ' "$@") >"$file" 2>"$file.err" &
     says "$file.err" 'Capturing on' || fail "tshark: $(cat "$file.err")"
     # It says so before it does.

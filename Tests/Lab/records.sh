@@ -98,6 +98,7 @@ agrees() {
 sent() { at acme/office/desk ip -s link show dev eth0 | awk '/TX:/ { getline; print $2, $1 - 14 * $2 }'; }
 # All packets of a stream, and then one of so many.
 stream() { # COUNT: packets of a stream that the collector was told of
+    rm -f "$work/server"
     at acme/office/phone iperf3 -s -1 --forceflush >"$work/server" 2>&1 &
     says "$work/server" 'listening' || fail iperf3
     at acme/office/desk iperf3 -u -b 8M -l 200 -k "$1" -c 10.0.1.12 --forceflush >"$work/out" 2>&1 || fail iperf3

@@ -28,7 +28,8 @@ run() {     # run NAME COMMAND...; $unit is what runs it again
 }
 script() {      # script NAME FILE [VARIABLE=VALUE...]
     local unit; unit="script $(printf '%q ' "$@")"
-    run "$1" env "${@:3}" bash "$here/Tests/Lab/$2" "$work/selvage"
+    # One that hangs must not hold up the others: it takes less than two minutes, and four at full depth.
+    run "$1" timeout --foreground "$([ -z "$depth" ] && echo 240 || echo 900)" env "${@:3}" bash "$here/Tests/Lab/$2" "$work/selvage"
 }
 
 # A lab takes a fifth of a processor on average, and more while it starts.

@@ -23,6 +23,7 @@ becomes() { eventually "$4" is "$1" "$2" "$3" || { quietly "$selvage" tunnels --
 received() { at h2 ip -j -s link show eth0 | python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["stats64"]["rx"][sys.argv[1]])' "$1"; }
 # carries FROM TO ADDRESS: sends by TCP for a second; leaves in $carried how many Mbit/s came.
 carries() {
+    rm -f "$work/server"
     at "$2" iperf3 -s -1 --forceflush >"$work/server" 2>&1 &
     says "$work/server" listening || fail "iperf3 does not listen"
     carried=$(at "$1" iperf3 -c "$3" -t 1 -f m | awk '/receiver/ { print int($(NF - 2)) }')

@@ -31,6 +31,7 @@ talk=$!
 wander() { at acme/lan/one sh -e -c "ip link set $1 down nomaster; ip link set $2 up master br0; arping -q -c 1 -U -I br0 10.0.1.11"; }
 for way in "eth0 eth1 h3" "eth1 eth0 h2"; do
     read -r from to host <<<"$way"
+    : >"$work/near"; : >"$work/far"
     at acme/lan/near ping -n -i 0.001 -c 2000 -W 1 10.0.1.11 >"$work/near" 2>&1 & near=$!
     at acme/db/far ping -n -i 0.001 -c 2000 -W 1 10.0.1.11 >"$work/far" 2>&1 & far=$!
     eventually 2 grep -q 'bytes from .*icmp_seq=300 ' "$work/far"
