@@ -31,7 +31,7 @@ package struct StandIn: Sendable {
     package struct Hold: Sendable {
         fileprivate let connection: Descriptor
 
-        /// Ends the stand-in. Returns when it forwards no more, and its tunnels' addresses are free.
+        /// Ends the stand-in. Returns when its threads have ended and its tunnels' sockets are closed.
         package func release() {
             shutdown(connection.number, Int32(SHUT_WR))
             waitReadable(connection.number, timeoutMilliseconds: StandIn.longestEnd)

@@ -83,7 +83,7 @@ package final class UserspaceDatapath: Datapath {
         let isRunning = standIn.start(keeping: kept.map(\.number), forward: startThreads) { isLast in
             endThreads()
             for port in ports where port.interface == nil { for socket in port.descriptors { close(socket.number) } }
-            // The next node finds the interfaces closed to the host, and machines never reach the host in between.
+            // Otherwise the interfaces stay closed to the host, for the next node.
             if isLast { giveBack(ports) }
         }
         if !isRunning { giveBack(ports) }
