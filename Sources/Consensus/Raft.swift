@@ -107,6 +107,11 @@ package struct Raft: Sendable {
     package var status: Status { Status(role: role, term: term, leader: leader) }
     /// The members in force, including an uncommitted change.
     package var members: Members { log.members }
+    /// The voters as of the last finished change. While another is under way, the cluster may still need a majority of them.
+    package var settledVoters: [NodeID] {
+        let committed = log.members(upTo: commit)
+        return committed.isJoint ? committed.outgoing : committed.voters
+    }
     package var last: LogPosition { log.last }
     /// The position before the first entry of the log. Earlier entries exist only in a snapshot.
     package var base: SnapshotInfo { log.base }

@@ -36,9 +36,9 @@ def growing(c):
         "cluster", "join", token.replace(token.split(".")[2], "00" * 24), *c.place("n5")))
     shutil.rmtree(c.data("n5"), ignore_errors=True)
     c.ask("n2", "cluster", "promote", "n4")
-    check("a fourth joins as learner and is promoted", c.roles("n1")["n4"] == "voter")
+    check("a fourth joins as learner and is promoted", c.roles("n2")["n4"] == "voter")
     c.ask("n2", "cluster", "demote", "n4")
-    check("and is demoted again", c.roles("n1")["n4"] == "learner")
+    check("and is demoted again", c.roles("n2")["n4"] == "learner")
 
 
 def changing(c):

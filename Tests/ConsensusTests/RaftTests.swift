@@ -70,6 +70,19 @@ private struct Member {
         #expect(member.raft.commit == 3, "with an entry of its own all before are committed")
     }
 
+    @Test func `voters are settled only when the old majority is needed no more`() {
+        var member = Member(of: 3)
+        member.elect()
+        let (term, all, fewer) = (member.raft.status.term, member.ids, Array(member.ids[..<2]))
+        member.receive(2, term: term, .appended(2))
+        member.step(.change(Members(voters: fewer).list, number: 1))
+        #expect(member.raft.members.voters == fewer && member.raft.settledVoters == all)
+        member.receive(2, term: term, .appended(3))
+        #expect(!member.raft.members.isJoint && member.raft.settledVoters == all, "only this log has the end yet")
+        member.receive(2, term: term, .appended(4))
+        #expect(member.raft.settledVoters == fewer)
+    }
+
     @Test(arguments: [false, true])
     func `the only voter leads when its vote is durable, not before`(_ isFaulty: Bool) {
         var member = Member(of: 1, faults: isFaulty ? [.countsOwnVoteBeforeWriting] : [])

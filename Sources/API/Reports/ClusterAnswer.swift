@@ -62,15 +62,16 @@ extension ClusterAnswer {
         let nodes = state.nodes.values.sorted { $0.name < $1.name }.map { node in
             NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
         }
-        let voters = status.members.voters
-        let alive = nodes.filter { $0.role == "voter" && $0.status != "down" }.count
-        let majority = voters.count / 2 + 1
+        let alive = Set(nodes.filter { $0.status != "down" }.map(\.id))
+        let spare = { (voters: [NodeID]) in voters.count { alive.contains($0.description) } - (voters.count / 2 + 1) }
+        let tolerance = min(spare(status.members.voters), spare(status.settledVoters))
         self.init(
             cluster: cluster, name: name, node: node,
             leader: leader.map { state.nodes[$0]?.name ?? "node \($0)" }, term: status.agreement.term,
             lastIndex: status.last.index, firstIndex: status.first, commitIndex: status.commit,
             appliedIndex: status.applied, revision: state.topology.revision, digest: state.digest.description,
-            isChanging: status.members.isJoint, failureTolerance: leader == nil ? 0 : max(0, alive - majority),
+            isChanging: status.members.voters != status.settledVoters,
+            failureTolerance: leader == nil ? 0 : max(0, tolerance),
             writeMedianMilliseconds: status.writeLatency?.median, writeP99Milliseconds: status.writeLatency?.p99,
             leaderlessSeconds: status.leaderlessSeconds, droppedFrames: status.counters.dropped,
             refusedConnections: status.counters.refused + status.counters.turnedAway, refusals: status.refusals,
@@ -116,13 +117,15 @@ extension NodeAnswer {
         _ node: NodeRecord, _ status: ReplicaStatus, _ membership: Membership, _ known: PeerKnowledge?,
         hasKnowledge: Bool
     ) {
-        let role: String
-        switch status.members.role(of: node.id) {
-        case .voter?: role = "voter"
-        case .learner?: role = "learner"
-        case .joining?: role = "joining"
-        case nil: role = status.members.outgoing.contains(node.id) ? "leaving" : "none"
-        }
+        // A change shows when it is finished: operators stop machines as soon as they see it.
+        let role =
+            switch (status.members.role(of: node.id), status.settledVoters.contains(node.id)) {
+            case (nil, true): "leaving"
+            case (nil, false): "none"
+            case (_, true): "voter"
+            case (.learner?, false): "learner"
+            case (_, false): "joining"
+            }
         let peer = status.peers.first { $0.id == node.id }
         let isLeader = node.id == status.agreement.leader
         var health = "unknown"

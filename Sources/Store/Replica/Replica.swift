@@ -276,6 +276,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             return ReplicaStatus(
                 id: raft.id, agreement: raft.status, last: raft.last, commit: raft.commit,
                 applied: stateApplier.applied, first: raft.base.position.index + 1, members: raft.members,
+                settledVoters: raft.settledVoters,
                 peers: others.map { id in
                     let known = raft.status.role == .leader ? raft.peer(id) : nil
                     return .init(

@@ -16,6 +16,8 @@ package struct ReplicaStatus: Sendable {
     package var first: LogIndex
     /// The members in force.
     package var members: Members
+    /// The voters as of the last finished change of members.
+    package var settledVoters: [NodeID]
     /// The other members and nodes.
     package var peers: [Peer]
     /// Median and 99th percentile of the latest writes to the log, in milliseconds.
