@@ -32,8 +32,8 @@ extension PacketThread {
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
         simulate(packet, at: port)
-        // Learn nothing from such a packet yet: it may be part of a connection that another host translates.
-        if picksUp(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
+        // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
+        if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
             if holdsForState(packet, at: port, attempt) { return false }
         }
         if picksUp(packet.key) || givesAddress, !mayPickUp { simulator.refuse(.notCaughtUp) }

@@ -92,6 +92,12 @@ extension PacketThread {
             && simulator.verdict.translations.contains { $0.isNew }
     }
 
+    /// Whether the last simulated packet is a SYN-ACK that would begin a connection, in the wrong direction. The tunnel was probably
+    /// faster than the state of its SYN.
+    func answersUnknownSYN(_ key: FlowKey) -> Bool {
+        key.ipProtocol == IPProtocol.tcp && key.tcpFlags & 0x12 == 0x12 && simulator.verdict.beginsConnection
+    }
+
     /// Whether the last simulated packet lacks state that another host may have. It is dropped, or may be an answer that would go on
     /// untranslated.
     var lacksState: Bool {

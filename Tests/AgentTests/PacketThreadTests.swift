@@ -253,6 +253,39 @@ import Wire
     }
 
     @Test(arguments: [false, true])
+    func `an answer that overtakes the state of its SYN begins no connection of its own`(isKnown: Bool) throws {
+        let scene = Scene(
+            try draw(
+                """
+                hosts: { h1: { address: 192.0.2.1 } }
+                tenants:
+                  t:
+                    securityGroups: { ssh: { in: [{ protocol: tcp, port: 22 }] } }
+                    bridges:
+                      a:
+                        ports:
+                          one: { host: h1, interface: one, mac: "0e:00:00:00:01:01", address: 10.0.1.11/24, security: ssh }
+                          two: { host: h1, interface: two, mac: "0e:00:00:00:01:02", address: 10.0.1.12/24 }
+                """), isReplicated: true)
+        scene.send(
+            Frame.tcp(
+                etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),
+                source: address("10.0.1.11"), destination: address("10.0.1.12"), sourcePort: 22, destinationPort: 5000,
+                flags: 0x12), port: 1)
+        #expect(scene.datapath.sent.isEmpty && scene.state.connections(limit: 9) { _ in true }.isEmpty)
+        guard case .connection(let tuple, let zone)? = scene.thread.simulator.verdict.missed.first else {
+            Issue.record("it waits for no connection")
+            return
+        }
+        let learned = Learned.connection(tuple.reversed, zone: zone, flags: 2)
+        if isKnown { #expect(scene.state.learn(learned, now: monotonicNanoseconds()) == .news) }
+        scene.thread.post(isKnown ? .invalidate(Set(learned.tags)) : .unknown([.connection(tuple, zone: zone)]))
+        scene.wake()
+        #expect(scene.datapath.sent.map(\.actions) == [[.output(PortNumber(2))]])
+        #expect(scene.state.connection(tuple, zone: zone, flags: 0x12)?.isReturn == isKnown)
+    }
+
+    @Test(arguments: [false, true])
     func `an answer that may be to be translated waits until it is known how, or that nobody knows`(isKnown: Bool)
         throws
     {
