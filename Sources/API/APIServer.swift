@@ -5,6 +5,7 @@ import NIOPosix
 import Store
 import Synchronization
 import TLS
+import Wire
 
 /// Serves the HTTP API on a Unix socket for local operators, and over TLS for remote clients.
 package final class APIServer: Sendable {
@@ -66,9 +67,9 @@ package final class APIServer: Sendable {
         if let header = headers.first(name: "authorization")
             ?? headers.first(name: "x-auth-token").map({ "Bearer \($0)" })
         {
-            let parts = header.split(separator: " ")
+            let parts = header.pieces(between: " ").filter { !$0.isEmpty }
             guard parts.count == 2, parts[0].lowercased() == "bearer",
-                let caller = AccessKeys.caller(String(parts[1]), state)
+                let caller = AccessKeys.caller(parts[1], state)
             else {
                 throw APIError(401, "unauthorized", "Not authenticated", "the key is invalid or has expired")
             }
@@ -93,11 +94,10 @@ package enum AccessKeys {
     package static func text(name: String, secret: [UInt8]) -> String { "selvage.\(name).\(hexadecimal(secret))" }
 
     static func caller(_ text: String, _ state: ClusterState) -> Caller? {
-        guard text.hasPrefix("selvage."), let end = text.lastIndex(of: ".") else { return nil }
-        let start = text.index(text.startIndex, offsetBy: 8)
-        guard start < end else { return nil }
-        let name = String(text[start..<end])
-        guard let key = state.keys[name], let secret = bytes(hexadecimal: text[text.index(after: end)...]),
+        let parts = text.pieces(between: ".")
+        guard parts.count >= 3, parts[0] == "selvage" else { return nil }
+        let name = parts.count == 3 ? parts[1] : parts[1..<parts.count - 1].joined(separator: ".")
+        guard let key = state.keys[name], let secret = parts[parts.count - 1].hexadecimalBytes,
             Cryptography.areEqual(Cryptography.sha256(secret), key.secretHash),
             key.expires == 0 || key.expires > wallClock()
         else { return nil }

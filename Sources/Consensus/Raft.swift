@@ -141,6 +141,8 @@ package struct Raft: Sendable {
             return "\(mode), match \(known.match), next \(known.next)\(known.isWaiting ? ", waiting" : "")"
         }
     }
+    /// Whether an ``Effect/write(_:)`` waits for its answer.
+    package var isWriting: Bool { writing != nil }
     /// Bytes of entries in flight to all members.
     package var inflightBytes: Int { progress.values.reduce(0) { $0 + $1.inflightBytes } }
     /// The latest hard state, which may not be durable yet.

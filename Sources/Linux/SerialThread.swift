@@ -29,8 +29,9 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards `jobs`
     package func add(_ job: @escaping @Sendable () -> Void) {
         pthread_mutex_lock(lock)
         jobs.append(job)
-        pthread_cond_signal(condition)
+        // In this order, or the thread would wake only to wait for the lock.
         pthread_mutex_unlock(lock)
+        pthread_cond_signal(condition)
     }
 
     /// Number of jobs that wait.

@@ -18,12 +18,16 @@ final class PacedJob: Sendable {
         if isQueued.exchange(true, ordering: .acquiringAndReleasing) { return }
         thread.add { [self] in
             let due = pace.withLock { $0.due }
-            while monotonicNanoseconds() < due, !isUrgent() { waker.wait(until: due) }
+            var hasRested = false
+            while monotonicNanoseconds() < due, !isUrgent() {
+                waker.wait(until: due)
+                hasRested = monotonicNanoseconds() >= due
+            }
             _ = isQueued.exchange(false, ordering: .acquiringAndReleasing)
             let (began, used) = (monotonicNanoseconds(), threadProcessorNanoseconds())
             update()
             let (ended, computed) = (monotonicNanoseconds(), threadProcessorNanoseconds() - used)
-            pace.withLock { $0.ran(began..<ended, computing: computed) }
+            pace.withLock { $0.ran(began..<ended, computing: computed, afterRest: hasRested) }
         }
     }
 
@@ -32,15 +36,21 @@ final class PacedJob: Sendable {
 
 /// The time at which a repeated job may run again. Times are monotonic nanoseconds.
 ///
-/// The job takes a quarter of the time and a tenth of a processor at most, as far as ``rests`` allows.
+/// The job takes a quarter of the time and a tenth of a processor at most, as far as ``rests`` allows. The longer requests keep
+/// coming, the more of them share a run: a short burst is served at once, a storm cheaply.
 struct Pace {
     /// The upper bound is the longest delay of an update.
     static let rests: ClosedRange<UInt64> = 5_000_000...50_000_000
     private(set) var due: UInt64 = 0
+    /// The start of the last run that didn't have to wait for the end of a rest.
+    private var busySince: UInt64 = 0
 
-    /// - Parameter computing: the part of the run in which its thread had a processor. Otherwise it waited, as for packet threads.
-    mutating func ran(_ run: Range<UInt64>, computing: UInt64) {
-        let rest = max(3 * (run.upperBound - run.lowerBound), 9 * computing)
+    /// - Parameters:
+    ///   - computing: the part of the run in which its thread had a processor. Otherwise it waited, as for packet threads.
+    ///   - afterRest: whether the run had to wait until it was due.
+    mutating func ran(_ run: Range<UInt64>, computing: UInt64, afterRest: Bool = false) {
+        if !afterRest { busySince = run.lowerBound }
+        let rest = max(3 * (run.upperBound - run.lowerBound), 9 * computing, (run.upperBound - busySince) / 8)
         due = run.upperBound + min(max(rest, Self.rests.lowerBound), Self.rests.upperBound)
     }
 }

@@ -88,11 +88,13 @@ package final class TLSHandler: ChannelDuplexHandler {
                 context.fireUserInboundEventTriggered(TLSEstablished(peer: session.peer))
                 flush(context: context)
             }
-            while !isOver, !isInputClosed {
-                var buffer = context.channel.allocator.buffer(capacity: TLSHandler.readSize)
+            while !isOver, !isInputClosed, session.unreadBytes > 0 {
+                // Most messages are short, and large buffers are slow to allocate.
+                let size = min(session.unreadBytes, TLSHandler.readSize)
+                var buffer = context.channel.allocator.buffer(capacity: size)
                 var count: Int?
                 var failure: TLSError?
-                _ = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: TLSHandler.readSize) { raw in
+                _ = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { raw in
                     do throws(TLSError) { count = try session.read(into: raw) } catch { failure = error }
                     return count ?? 0
                 }

@@ -55,6 +55,9 @@ package final class TLSSession {
         return false
     }
 
+    /// Number of bytes that ``read(into:)`` hasn't looked at or handed out yet, encrypted or not.
+    package var unreadBytes: Int { cossl_pending(incoming) + Int(SSL_pending(handle)) }
+
     /// Reads decrypted bytes; `nil` if there are none for now.
     ///
     /// - Throws: ``TLSError/closed`` if the peer has closed its side.

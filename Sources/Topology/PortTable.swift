@@ -229,7 +229,14 @@ package struct PortTable: Sendable, Equatable {
             let new = other.devices[device] ?? [:]
             // Shared storage compares equal without a scan.
             if old == new { continue }
-            for (name, box) in old where new[name] != box { changed.insert(box.port.path) }
+            // Trees of the same names have the same order, so ports that are only replaced need no lookup.
+            var (others, kept) = (new.values.makeIterator(), 0)
+            for box in old.values {
+                let counterpart = others.next() === box ? box : new[box.port.path.name]
+                if counterpart != nil { kept += 1 }
+                if counterpart != box { changed.insert(box.port.path) }
+            }
+            if kept == new.count { continue }
             for (name, box) in new where old[name] == nil { changed.insert(box.port.path) }
         }
         for (device, new) in other.devices where devices[device] == nil {

@@ -17,6 +17,18 @@ import Testing
         #expect(pace.due == began + (took + rest) * Self.millisecond)
     }
 
+    @Test func theRestGrowsInAStormAndIsShortAgainAfterIt() {
+        var (pace, now, rests) = (Pace(), 1000 * Self.millisecond, [UInt64]())
+        for number in 0..<40 {
+            pace.ran(now..<now, computing: 0, afterRest: number > 0)
+            rests.append((pace.due - now) / Self.millisecond)
+            now = pace.due
+        }
+        #expect(rests.prefix(8).allSatisfy { $0 == 5 } && rests == rests.sorted() && rests.last == 50)
+        pace.ran(now + 1..<now + 1, computing: 0)
+        #expect(pace.due == now + 1 + 5 * Self.millisecond)
+    }
+
     @Test func requestsDuringARunShareExactlyOneMore() throws {
         let thread = try SerialThread("paced")
         let job = try PacedJob(on: thread)

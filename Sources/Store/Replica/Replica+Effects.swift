@@ -8,7 +8,7 @@ extension Replica {
     func perform(_ effect: Effect) {
         switch effect {
         case .write(let write): perform(write)
-        case .send(let message): transport.send(message)
+        case .send(let message): send(message)
         case .apply(let entries): stateApplier.apply(entries)
         case .accepted(let number, _): accepted(number)
         case .refused(let number, let refusal): refused(number, refusal)
@@ -52,8 +52,21 @@ extension Replica {
     private func perform(_ write: Write) {
         logWriter.write(write) { [self] error in
             if let error { return halt("\(error)") }
-            loop.execute { [self] in step(.written(write.number)) }
+            loop.execute { [self] in
+                step(.written(write.number))
+                proposeBatch()
+            }
         }
+    }
+
+    /// A leader announces each commit by a heartbeat. The same answer again within a tick would tell it nothing.
+    private func send(_ message: Message) {
+        if case .heartbeatAnswer = message.body {
+            let now = NIODeadline.now()
+            if let last = lastHeartbeatAnswer, last.message == message, now - last.sent < TickClock.tick { return }
+            lastHeartbeatAnswer = (message, now)
+        }
+        transport.send(message)
     }
 
     /// Installs a received snapshot: first the state, durably, then the log. After a crash between the two, `reconcile` repairs

@@ -186,21 +186,23 @@ extension Replica {
         enqueue(bytes, .remote(node, number))
     }
 
-    /// Proposals that arrive together are appended to the log together.
+    /// Proposals that arrive together are appended to the log together. So are those that arrive during a write: they would wait
+    /// for it anyway, and then share their messages, too. They wait for a tick at most, because others can commit without this disk.
     func enqueue(_ bytes: [UInt8], _ origin: Origin) {
         guard mayLog(bytes) else { return refused([origin], .unsupportedCommand) }
         batch.append((bytes, origin))
-        guard !isBatching else { return }
-        isBatching = true
-        loop.execute { [self] in
-            isBatching = false
-            let all = batch
-            batch.removeAll(keepingCapacity: true)
-            let number = nextNumber
-            nextNumber += 1
-            proposed[number] = all.map(\.origin)
-            step(.propose(all.map(\.bytes), number: number))
-        }
+        guard batch.count == 1 else { return }
+        if raft.isWriting { wake(in: 1) } else { loop.execute { [self] in proposeBatch() } }
+    }
+
+    func proposeBatch() {
+        guard !batch.isEmpty else { return }
+        let all = batch
+        batch = []
+        let number = nextNumber
+        nextNumber += 1
+        proposed[number] = all.map(\.origin)
+        step(.propose(all.map(\.bytes), number: number))
     }
 
     func accepted(_ number: UInt64) { proposed[number] = nil }

@@ -64,6 +64,7 @@ extension Replica {
         timer = nil
         countTicks()
         if raft.status.leader != nil { leaderSeen = .now() }
+        proposeBatch()
         tickSubmissions()
         reconcileMembers()
         if ticksSinceFlush >= Replica.flushTicks {

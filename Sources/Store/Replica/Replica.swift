@@ -61,7 +61,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     /// Starts at a random number, so that an answer to an earlier run isn't taken for one to this run.
     var nextNumber = Cryptography.randomID() >> 16
     var batch: [(bytes: [UInt8], origin: Origin)] = []
-    var isBatching = false
+    var lastHeartbeatAnswer: (message: Message, sent: NIODeadline)?
     var proposed: [UInt64: [Origin]] = [:]
     var submissions: [UInt64: Submission] = [:]
     var barriers: [UInt64: Barrier] = [:]
