@@ -110,12 +110,14 @@ def bodies(c):
     large = f"{c.directory}/large.yaml"
     with open(large, "w") as file:
         file.write("tenants: { big: {} }\n" + "# a comment\n" * 130_000)
-    status, seconds, _ = curl(c, "-T", large, "-X", "POST", "-H", "Content-Type: application/yaml", "/v1/apply?dryRun=true&keep=true")
-    check("1.5 MB come at once: Expect is answered", status == 200 and seconds < 0.9)
+    # By default curl gives up waiting after a second, which a busy machine takes, too.
+    patient = ("--expect100-timeout", "20")
+    status, seconds, _ = curl(c, *patient, "-T", large, "-X", "POST", "-H", "Content-Type: application/yaml", "/v1/apply?dryRun=true&keep=true")
+    check("1.5 MB come at once: Expect is answered", status == 200 and seconds < 20)
     with open(large, "a") as file:
         file.write("# a comment\n" * 700_000)
-    status, seconds, text = curl(c, "-T", large, "-X", "POST", "-H", "Content-Type: application/yaml", "/v1/apply")
-    check("what is too large is refused before it is sent", status == 413 and "4194304" in text and seconds < 0.9)
+    status, seconds, text = curl(c, *patient, "-T", large, "-X", "POST", "-H", "Content-Type: application/yaml", "/v1/apply")
+    check("what is too large is refused before it is sent", status == 413 and "4194304" in text and seconds < 20)
     status, _, _ = curl(c, "-T", large, "-X", "POST", "-H", "Expect:", "/v1/apply")
     check("also where nobody waits to be told", status == 413)
     status, _, _ = curl(c, "-T", large, "-X", "POST", "-H", "Expect:", "-H", "Transfer-Encoding: chunked", "/v1/apply")

@@ -68,7 +68,7 @@ for host in hosts:
 n1.run("ping -c 1 -W 5 10.0.1.11")
 check("a second binding waits", ports(n1)["vm1"]["next"] == {"host": "n2", "interface": "tap1i0"})
 n2.run("ip netns exec vm ping -c 1 -w 10 10.0.1.2")
-check("and takes over with the first frame", ports(n1)["vm1"]["host"] == "n2")
+check("and takes over with the first frame", wait_for(lambda: ports(n1)["vm1"]["host"] == "n2", 10, "the move"))
 n1.run(f"{HOOK} post-stop")
 check("the old host doesn't take it away", ports(n1)["vm1"]["host"] == "n2")
 
