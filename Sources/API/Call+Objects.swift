@@ -47,7 +47,8 @@ extension Call {
         else { return }
         throw .init(
             403, "forbidden", "Permission denied",
-            "\(caller.name) may not change \(change) of \(key): leave it as it is, or ask an operator")
+            "\(caller.name) may not change \(change) of \(key): leave it as selvage export shows it, or ask an operator"
+        )
     }
 
     /// The operations that delete an object. Checks the caller's rights: the far ends of links may belong to others.

@@ -106,9 +106,11 @@ struct ChangeEndpoints {
                 try await node.replica.barrier()
                 let state = node.replica.state
                 let (plan, note) = try ChangeEndpoints.plan(text, call, state, keep)
-                let items = plan.items.filter(\.isVisible).map {
-                    PlanAnswer.Item(
-                        action: $0.action.rawValue, kind: $0.key.kind.name, name: $0.key.name, changes: $0.changes)
+                let items = plan.items.filter(\.isVisible).map { item in
+                    let lost = item.action == .delete ? state.topology[item.key]?.as(Port.self)?.binding : nil
+                    return PlanAnswer.Item(
+                        action: item.action.rawValue, kind: item.key.kind.name, name: item.key.name,
+                        changes: item.changes + (lost.map { ["in use: \($0.interface) on \($0.host)"] } ?? []))
                 }
                 if dryRun || plan.isEmpty {
                     let waited = dryRun ? nil : try await ObjectEndpoints.wait(call, state.topology.revision, node)
@@ -153,6 +155,8 @@ struct ChangeEndpoints {
                             + ($0.object.isEmpty ? "" : ": \($0.object)"), $0.reason, remedy: $0.remedy)
                 })
         }
+        // Even where nothing would change: that answer would confirm a guess about another tenant.
+        for tenant in manifest.tenants { try call.mayWrite(tenant) }
         var tenants = manifest.tenants
         if isLab { tenants.formUnion(state.topology.keys.compactMap(\.tenant)) }
         let plan = Plan(

@@ -8,6 +8,7 @@ import Lab
 import Manifest
 import Store
 import TLS
+import Wire
 
 /// Options that select the nodes to query, and the credentials for them.
 package struct ClientOptions: ParsableArguments {
@@ -17,7 +18,7 @@ package struct ClientOptions: ParsableArguments {
     var socket: String?
     @Option(name: .customLong("lab"), help: "Name of the lab, if several are running.")
     var labName: String?
-    @Option(help: "Query a node over the network instead: ADDRESS:PORT of its API.")
+    @Option(help: "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421.")
     var server: String?
     @Option(help: "With --server: file with the cluster's authorities (authorities.pem).")
     var ca: String?
@@ -83,8 +84,10 @@ package struct ClientOptions: ParsableArguments {
     }
 
     private func remote(_ server: String) throws -> APIClient {
-        guard let address = splitAddress(server) else {
-            throw Complaint("--server \(server): write ADDRESS:PORT", ExitStatus.usage)
+        let isBareIPv6 = IPAddress(server)?.family == .ipv6
+        guard let address = splitAddress(server) ?? splitAddress(isBareIPv6 ? "[\(server)]:7421" : "\(server):7421")
+        else {
+            throw Complaint("--server \(server): write ADDRESS or ADDRESS:PORT", ExitStatus.usage)
         }
         guard let ca else {
             throw Complaint("--server needs --ca: a file with the cluster's authorities", ExitStatus.usage)

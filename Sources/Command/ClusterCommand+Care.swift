@@ -208,7 +208,7 @@ extension ClusterCommand {
                 print(
                     "Give all clients the new authorities.pem of a node"
                         + (keys.isEmpty
-                            ? "." : ", also those with the keys \(keys.map(\.name).joined(separator: ", "))."))
+                            ? "." : ", also those that use keys: \(keys.map(\.name).joined(separator: ", "))."))
                 print(
                     "Issue all client certificates again."
                         + (graceDays == 0 ? "" : " selvage status names the clients that still use an old one."))
@@ -289,7 +289,7 @@ extension ClusterCommand {
 
             func perform() async throws {
                 try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")
-                try output.show(["deleted": name]) {}
+                try output.show(["deleted": name]) { note("key \(name) is refused from now on") }
             }
         }
     }

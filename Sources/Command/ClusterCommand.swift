@@ -48,7 +48,8 @@ struct ClusterCommand: AsyncParsableCommand {
                             node.name, node.id, node.role + wanted, node.isLeader ? "yes" : "", node.status,
                             node.isLeader
                                 ? "0"
-                                : node.matchIndex.map { "\(cluster.lastIndex > $0 ? cluster.lastIndex - $0 : 0)" }
+                                // A new leader has 0 for nodes that it hasn't reached.
+                                : node.matchIndex.flatMap { $0 == 0 ? nil : "\(max(cluster.lastIndex, $0) - $0)" }
                                     ?? "-",
                             node.lastContactSeconds.map { "\(milliseconds($0)) ms" } ?? "-", node.gossip ?? "-",
                             node.peerAddress,
@@ -139,16 +140,18 @@ struct ClusterCommand: AsyncParsableCommand {
 
         func perform() async throws {
             let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
-            if !bound.isEmpty {
-                note(
-                    "ports stay bound to \(node), and work again when a node joins under that name: selvage get ports --host \(node)"
-                )
-            }
-            try confirm("Remove \(node) permanently?", yes)
+            let ports = bound.isEmpty ? "" : " Ports are bound to it."
+            try confirm("Remove \(node) permanently?\(ports)", yes)
             try await client.call(
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
+            if !bound.isEmpty {
+                note(
+                    "ports stay bound to \(node), for a node that joins under that name: selvage get ports --host \(node)"
+                )
+            }
             try output.show(["removed": node]) {
-                print("\(node) was removed; wipe its directory before it joins again")
+                print("\(node) was removed; stop its node, and wipe its directory before it joins again")
+                print("its tunnels stay open until: selvage delete host \(node)")
             }
         }
     }

@@ -35,6 +35,7 @@ enum ClusterPrinter {
                     node.replication ?? node.problem ?? "-", node.certificateExpires,
                 ]
             })
+        if !cluster.refusals.isEmpty || !cluster.alarms.isEmpty { print("") }
         for refusal in cluster.refusals { print("refusal  \(refusal)") }
         for alarm in cluster.alarms { print("ALARM    \(alarm)") }
     }

@@ -28,6 +28,26 @@ struct NodeOptions: ParsableArguments {
         }
     }
 
+    /// Whether the options name a node of a real cluster, but no single host.
+    var meansCluster: Bool { get throws { try host == nil && client.lab() == nil } }
+
+    /// Asks all nodes of a cluster through the selected one, whose answer comes first. `nil` stands for a node that doesn't answer.
+    func askEverywhere<Answer>(_ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:]) async throws
+        -> [(host: String, answer: Answer?)]
+    {
+        let client = try client.clients()[0]
+        let own = try await client.ask(question, arguments)
+        let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+        let others = cluster.nodes.filter { $0.name != cluster.node }.map { other in
+            // A question to a node that is known to be down would only wait for its timeout.
+            let isDown = other.status == "down" || other.status != "up" && other.problem != nil
+            return (other.name, Task { isDown ? nil : try? await client.ask(question, arguments, host: other.name) })
+        }
+        var answers: [(host: String, answer: Answer?)] = [(cluster.node, own)]
+        for (name, question) in others { answers.append((name, await question.value)) }
+        return answers
+    }
+
     /// Asks the selected nodes, and prints their answers. Of several nodes, unreachable ones are reported, and the command fails after
     /// it has printed the answers of the others.
     ///

@@ -95,25 +95,37 @@ struct RulesCommand: ReportingCommand {
     @Argument(help: "Only rules whose line contains this text, such as a chain, an id, or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
+    @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
 
     func perform() async throws {
-        try await node.report(Questions.rules, ["matching": matching], output: output) { answers in
-            var sums: [String: RuleAnswer] = [:]
-            for one in answers.flatMap(\.answer) {
-                let key = "\(one.list) \(one.rule) \(one.text)"
-                if sums[key] == nil {
-                    sums[key] = one
-                } else {
-                    sums[key]?.packets &+= one.packets
-                    sums[key]?.bytes &+= one.bytes
-                }
-            }
-            output.table(
-                ["LIST", "RULE", "PACKETS", "BYTES", "DEFINITION"],
-                sums.values.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }.map {
-                    [$0.list, $0.rule, "\($0.packets)", "\($0.bytes)", $0.text]
-                }, none: "no rule has matched")
+        let arguments = ["matching": matching]
+        guard all || output.isTable, try node.meansCluster else {
+            return try await node.report(Questions.rules, arguments, output: output) { show($0.flatMap(\.answer)) }
         }
+        var byHost: [String: [RuleAnswer]] = [:]
+        for (host, answer) in try await node.askEverywhere(Questions.rules, arguments) {
+            byHost[host] = answer
+            if answer == nil { note("\(host): its node doesn't answer, so its packets aren't counted") }
+        }
+        try output.show(byHost) { show(byHost.values.flatMap(\.self)) }
+    }
+
+    private func show(_ counts: [RuleAnswer]) {
+        var sums: [String: RuleAnswer] = [:]
+        for one in counts {
+            let key = "\(one.list) \(one.rule) \(one.text)"
+            if sums[key] == nil {
+                sums[key] = one
+            } else {
+                sums[key]?.packets &+= one.packets
+                sums[key]?.bytes &+= one.bytes
+            }
+        }
+        output.table(
+            ["LIST", "RULE", "PACKETS", "BYTES", "DEFINITION"],
+            sums.values.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }.map {
+                [$0.list, $0.rule, "\($0.packets)", "\($0.bytes)", $0.text]
+            }, none: "no rule has matched")
     }
 }
 

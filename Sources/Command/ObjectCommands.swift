@@ -98,7 +98,7 @@ struct GetCommand: ReportingCommand {
         var query = stale ? [("stale", "true")] : []
         if let name {
             let object = try await Objects.one(client, kind, name, query)
-            return try output.show(object) { output.table(kind, [object]) }
+            return try output.show(object) { output.details(kind, object) }
         }
         for (key, value) in [("tenant", tenant), ("device", device), ("host", host)] {
             if let value { query.append((key, value)) }

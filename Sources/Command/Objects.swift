@@ -60,9 +60,16 @@ enum Objects {
 extension OutputOptions {
     /// Prints objects by the columns that their kind declares.
     func table(_ kind: ObjectKind, _ objects: [Value]) {
-        let details =
-            objects.count == 1 ? kind.type.details(of: objects[0]).flatMap { $0.rows.isEmpty ? nil : $0 } : nil
-        let (columns, rows) = details ?? ([Column("name")] + kind.type.columns + [Column("revision")], objects)
-        table(columns.map(\.title), rows.map { row in columns.map { $0.cell(row) } }, none: "no \(kind.plural)")
+        table([Column("name")] + kind.type.columns + [Column("revision")], of: objects, none: "no \(kind.plural)")
+    }
+
+    /// Prints the parts of an object, such as rules or members; the object itself if it has none.
+    func details(_ kind: ObjectKind, _ object: Value) {
+        guard let (columns, rows) = kind.type.details(of: object), !rows.isEmpty else { return table(kind, [object]) }
+        table(columns, of: rows, none: "")
+    }
+
+    private func table(_ columns: [Column], of rows: [Value], none: String) {
+        table(columns.map(\.title), rows.map { row in columns.map { $0.cell(row) } }, none: none)
     }
 }

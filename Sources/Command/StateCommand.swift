@@ -44,6 +44,11 @@ extension StateCommand {
                     }
                     showTranslations(answer)
                 }
+                if let matching, matching.count(where: { $0 == "/" }) == 2 {
+                    note(
+                        "connections are listed by address, not by port: selvage get port \(matching) shows its addresses"
+                    )
+                }
             }
         }
     }

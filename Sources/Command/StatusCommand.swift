@@ -14,27 +14,14 @@ struct StatusCommand: ReportingCommand {
     @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
 
     func perform() async throws {
-        guard node.host == nil, all || output.isTable, try node.client.lab() == nil else {
+        guard all || output.isTable, try node.meansCluster else {
             return try await node.report(Questions.status, incomplete: ExitStatus.unavailable) {
                 try show($0.map(\.answer))
             }
         }
-        let client = try node.client.clients()[0]
-        var (answers, silent) = ([try await client.ask(Questions.status)], [String]())
-        let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-        let others = cluster.nodes.filter { $0.name != cluster.node }.map { other in
-            // A question to a node that is known to be down would only wait for its timeout.
-            let isDown = other.status == "down" || other.status != "up" && other.problem != nil
-            return (other.name, Task { isDown ? nil : try? await client.ask(Questions.status, host: other.name) })
-        }
-        for (name, question) in others {
-            if let answer = await question.value {
-                answers.append(answer)
-            } else {
-                silent.append("\(name): its node doesn't answer")
-            }
-        }
-        try show(answers, problems: silent + (try await mismatches(Set(cluster.nodes.map(\.name)))))
+        let answers = try await node.askEverywhere(Questions.status)
+        let silent = answers.filter { $0.answer == nil }.map { "\($0.host): its node doesn't answer" }
+        try show(answers.compactMap(\.answer), problems: silent + (try await mismatches(Set(answers.map(\.host)))))
     }
 
     /// Hosts whose ports have no node, and nodes without a host.

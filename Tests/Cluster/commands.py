@@ -73,12 +73,28 @@ def printing(c):
     c.places["n2"].run("ip", "link", "add", "tap0", "type", "veth")
     check("and marks an interface that is down", wait_for(lambda: "link down" in c.ask("n3", "status"), 10, "the mark"))
     check("bgp status names a missing interface", "none0" in c.ask("n1", "bgp", "status"))
+    check("a list of one object has its name", "acme/ssh" in c.ask("n1", "get", "security-groups"))
+    check("that object alone shows its rules", "port 22" in c.ask("n1", "get", "security-group", "acme/ssh"))
     check("zeros are shown on request", ["parking full" in c.ask("n1", "datapath", "-o", how) for how in ("table", "wide")] == [False, True])
     try:
         c.ask("n1", "diff", saved(c, NETWORK.replace("100.77,", "100.222,")))
         raise AssertionError("nothing would change")
     except Refused as plan:
         check("diff shows only the address that changes", "+ 198.51.100.222" in plan.text and "100.78" not in plan.text)
+    check("a plan marks a port that is deleted while in use",
+          "in use: tap0 on n2" in c.ask("n1", "apply", "--dry-run", saved(c, NETWORK.replace("{ a: {", "{ c: {"))))
+
+
+def counting(c):
+    sender = c.machine("n3", "tap3", "52:54:00:00:00:03", "10.0.1.13/24")
+    c.ask("n1", "bind", "acme/web/b", "n3", "tap3", "--wait")
+    sender.run("ip", "neighbor", "add", "10.0.1.11", "dev", "eth0", "lladdr", c.get("n1", "/v1/ports/acme/web/a")[1]["mac"])
+    sender.run("bash", "-c", "echo >/dev/udp/10.0.1.11/9")
+    check("rules counts what other hosts dropped", wait_for(lambda: "acme/ssh" in c.ask("n1", "rules", "drop"), 20, "the count"))
+    check("in JSON on request", [len(json.loads(c.ask("n1", "rules", "--json", *more))) for more in ((), ("--all",))] == [1, 3])
+    c.ask("n1", "unbind", "acme/web/b")
+    del c.places["machine tap3"]
+    sender.end()
 
 
 def slips(c):
@@ -113,7 +129,7 @@ def tenants(c):
     key, authorities = c.ask("n1", "cluster", "keys", "create", "ci", "--role", "tenant:acme"), f"{c.data('n1')}/authorities.pem"
     with open(f"{c.directory}/key", "w") as file:
         file.write(key)
-    tenant = lambda *command: c.run(*command, "--server", "192.0.2.1:7421", "--ca", authorities, "--access-key", file.name)
+    tenant = lambda *command: c.run(*command, "--server", "192.0.2.1", "--ca", authorities, "--access-key", file.name)
     plain = tenant("export")
     check("a tenant sees its topology", "bridge web" in tenant("topology"))
     check("a tenant sees no password", "100.64.1.1" in plain and "s3cret" not in plain + tenant("get", "ports", "--json"))
@@ -125,6 +141,8 @@ def tenants(c):
     check("password and filter stay", all(word in c.ask("n1", "export") for word in ("s3cret", "inbound: guard")))
     refused("it doesn't change the provider's end", "may not change", 1, lambda: tenant("apply", saved(c, plain.replace("100.64.0.", "100.64.9."))))
     refused("nor find other routers", "does not exist", 1, lambda: tenant("apply", saved(c, plain.replace("provider/edge", "provider/private"))))
+    refused("nor try out what others have", "may not change", 2,
+            lambda: tenant("diff", "--keep", saved(c, "tenants: { provider: { routers: { private: {} } } }")))
     refused("a hidden password is never stored", "password is hidden", 1, lambda: c.ask("n1", "apply", saved(c, plain.replace("65100", "65101"))))
     refused("a provider's manifest cuts no tenant off", "--cascade", 1, lambda: c.ask("n1", "apply", saved(c, "tenants: { provider: {} }")))
     context = ssl.create_default_context(cafile=authorities)
@@ -172,7 +190,7 @@ def leaving(c):
 isolate()
 cluster = Hosts(os.path.abspath(sys.argv[1]), tempfile.mkdtemp(prefix="selvage-commands-"))
 try:
-    for part in founding, printing, slips, checking, tenants, patching, leaving:
+    for part in founding, printing, counting, slips, checking, tenants, patching, leaving:
         part(cluster)
 finally:
     cluster.stop()

@@ -331,7 +331,7 @@ def rotating(c):
     old = shutil.copy(f"{c.data('n1')}/authorities.pem", f"{c.directory}/old.pem")
     client = lambda ca: c.run("get", "bridges", "--server", f"127.0.0.1:{c.ports['n1'][1]}", "--ca", ca,
                               "--cert", f"{c.directory}/ops.crt", "--key", f"{c.directory}/ops.key")
-    check("a rotation names the keys whose clients need the new authority", "keys acme" in c.ask("n1", "cluster", "certs", "--rotate"))
+    check("a rotation names the keys whose clients need the new authority", "keys: acme" in c.ask("n1", "cluster", "certs", "--rotate"))
     client(old)
     wait_for(lambda: any("ops" in alarm for alarm in c.status("n1")["alarms"]), 20, "an alarm about ops")
     # Three rounds of housekeeping, in which the new authority must not take over.
