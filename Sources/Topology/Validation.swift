@@ -151,6 +151,7 @@ extension Topology {
         if withHosts { checkTunnels(&found) }
         checkPromises(of: promising, &found)
         if !ports.moving.isEmpty { checkNextBindings(&found) }
+        if found.isEmpty { return [] }
         // Refusals are replicated state, so every node must produce the same order.
         return found.sorted { ($0.object, $0.reason, $0.remedy) < ($1.object, $1.reason, $1.remedy) }
     }

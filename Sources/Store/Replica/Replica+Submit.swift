@@ -106,11 +106,12 @@ extension Replica {
         if isFull { throw StoreRefusal.busy }
         let transaction = Transaction(
             session: session, time: wallSeconds(), preconditions: preconditions, operations: operations)
-        if transaction.format > Transaction.baseFormat, let refusal = Replica.refusal(of: transaction, state) {
+        let bytes = transaction.encode()
+        if Transaction.format(of: bytes) > Transaction.baseFormat, let refusal = Replica.refusal(of: transaction, state)
+        {
             forget(session.serial)
             throw refusal
         }
-        let bytes = transaction.encode()
         guard bytes.count <= StoreLimits.commandBytes else {
             forget(session.serial)
             throw StoreRefusal.refused(

@@ -39,7 +39,7 @@ final class StateApplier: Sendable {
     /// The database and the changes that it lacks.
     private final class Box: @unchecked Sendable {  // confined to jobs of `thread`
         private var open: StateStore?
-        var dirty: [RowKey: [UInt8]?] = [:]
+        var dirty = PendingRows()
         var checkpointed: LogIndex = 0
         /// Bytes of entries applied since the last checkpoint.
         var bytes = 0
@@ -123,7 +123,7 @@ final class StateApplier: Sendable {
                     return result
                 }
                 appliedIndex.store(entry.index, ordering: .releasing)
-                for row in result.rows { store.dirty[row.key] = .some(row.bytes) }
+                for row in result.rows { store.dirty.note(row) }
                 if !result.objects.isEmpty {
                     changes.append(HistoryEntry(revision: entry.index, changes: result.objects))
                 }
@@ -138,7 +138,7 @@ final class StateApplier: Sendable {
         }
         if !changes.isEmpty { history.add(changes) }
         if !applied.isEmpty { outlets.done(applied) }
-        if store.dirty.count > StateApplier.dirtyLimit { flush() }
+        if store.dirty.rows.count > StateApplier.dirtyLimit { flush() }
     }
 
     /// Writes pending changes to the database. The log has them already, so they can wait and be written many at a time.
@@ -148,10 +148,10 @@ final class StateApplier: Sendable {
 
     private func flush() {
         let state = self.state
-        guard !store.dirty.isEmpty || state.applied.index > store.flushed else { return }
+        guard !store.dirty.rows.isEmpty || state.applied.index > store.flushed else { return }
         do throws(StoreError) {
-            try store.store.write(store.dirty, of: state)
-            store.dirty.removeAll(keepingCapacity: true)
+            try store.store.write(store.dirty.rows, of: state)
+            store.dirty.removeAll()
             store.flushed = state.applied.index
             guard
                 state.applied.index >= store.checkpointed + StoreLimits.checkpointEntries
@@ -191,7 +191,7 @@ final class StateApplier: Sendable {
     /// Writes everything durably and closes the file, for an orderly shutdown.
     func finish() {
         thread.add { [self] in
-            try? store.store.write(store.dirty, of: state)
+            try? store.store.write(store.dirty.rows, of: state)
             store.dirty.removeAll()
             try? store.store.makeDurable()
             store.close()

@@ -22,8 +22,9 @@ extension ObjectKind {
 extension Topology {
     /// Checks that the objects exist which fields with `naming` refer to.
     func checkReferences<T: ObjectType>(of object: T, _ found: inout [Problem]) {
-        for index in ObjectKind.references[Int(T.kind.code) - 1] where T.fields[index].isSet(object) {
-            let (field, tenant) = (T.fields[index], object.key.path.tenant)
+        let fields = T.fields
+        for index in ObjectKind.references[Int(T.kind.code) - 1] where fields[index].isSet(object) {
+            let (field, tenant) = (fields[index], object.key.path.tenant)
             guard let kind = field.key.referent.flatMap(ObjectKind.named) else { continue }
             for name in field.write(object, .api).items.compactMap(\.text)
             where self[ObjectKey(kind, parts: tenant, name)] == nil {

@@ -24,10 +24,12 @@ extension TopologyObject {
     /// The fields in use that the frozen layout can't hold; `nil` if it holds all.
     private var laterFields: Value? {
         func collect<T: ObjectType>(_ object: T) -> Value? {
-            let isFrozen = T.kind.since == 0
+            let (kind, fields) = (T.kind, T.fields)
+            let isFrozen = kind.since == 0
             var members: [Value.Member] = []
-            for index in T.kind.laterFields where T.fields[index].isSet(object) {
-                let field = T.fields[index]
+            for index in kind.laterFields {
+                let field = fields[index]
+                guard field.isSet(object) else { continue }
                 let value = field.write(object, .api)
                 if isFrozen, field.key.since == 0, value.items.allSatisfy({ field.key.inner.format(of: $0) == 0 }) {
                     continue
@@ -94,7 +96,6 @@ extension ObjectKind {
     fileprivate var layoutType: (any FrozenLayout.Type)? { Self.storage[Int(code) - 1].type }
     /// Indices of the fields that may need more than the frozen layout.
     fileprivate var laterFields: [Int] { Self.storage[Int(code) - 1].fields }
-
 }
 
 extension ObjectKey {
