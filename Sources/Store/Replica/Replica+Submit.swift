@@ -193,7 +193,7 @@ extension Replica {
         guard mayLog(bytes) else { return refused([origin], .unsupportedCommand) }
         batch.append((bytes, origin))
         guard batch.count == 1 else { return }
-        if raft.isWriting { wake(in: 1) } else { loop.execute { [self] in proposeBatch() } }
+        loop.execute { [self] in if raft.isWriting { wakeAtNextTick() } else { proposeBatch() } }
     }
 
     func proposeBatch() {

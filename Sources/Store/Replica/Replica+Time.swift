@@ -51,6 +51,11 @@ extension Replica {
         ticksSinceFlush += passed
     }
 
+    func wakeAtNextTick() {
+        countTicks()
+        wake(in: 1)
+    }
+
     /// Wakes the loop after this many ticks, or earlier if that is already planned.
     func wake(in ticks: Int) {
         let due = clock.counted + TickClock.tick * ticks
