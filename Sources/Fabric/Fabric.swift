@@ -78,6 +78,9 @@ package final class Fabric: Sendable {
 
 /// Short names for the tables that the simulation reads.
 extension Fabric {
+    package var portRecords: RecordTable<PortRecord> { RecordTable(tables.ports) }
+    package var bridgeRecords: RecordTable<BridgeRecord> { RecordTable(tables.bridges) }
+    package var routerRecords: RecordTable<RouterRecord> { RecordTable(tables.routers) }
     @inline(__always) package var ports: [PortRecord] { tables.ports }
     @inline(__always) package var portPaths: PagedArray<PortPath> { tables.portPaths }
     @inline(__always) package var addresses: [InterfaceAddress] { tables.addresses }
@@ -105,6 +108,9 @@ extension Fabric {
 
     // A method of the tables that another module calls gets a copy of them all: hundreds of reference counts. So these stay here.
     @inline(never) package func owns(_ port: PortRecord, _ address: IPAddress) -> Bool { tables.owns(port, address) }
+    @inline(never) package func owns(_ port: InPlace<PortRecord>, _ address: IPAddress) -> Bool {
+        tables.owns(port.record, address)
+    }
     @inline(never) package func isOnLink(_ address: IPAddress, _ port: PortRecord) -> Bool {
         tables.isOnLink(address, port)
     }

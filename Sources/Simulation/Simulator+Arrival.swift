@@ -25,7 +25,7 @@ extension Simulator {
     }
 
     private mutating func arrive(at index: Int32, wasSentOn: Bool) {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         depend(on: port.tag)
         if isTracing { note("in", Int(index), "by tunnel with key \(hexKey(port.tunnelKey))") }
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
@@ -42,7 +42,7 @@ extension Simulator {
     }
 
     private mutating func arriveFlooded(on device: Int32, _ packet: borrowing SimulatedPacket) {
-        let bridge = fabric.bridges[Int(device)]
+        let bridge = bridgeRecords[Int(device)]
         depend(on: bridge.tag)
         depend(on: bridge.floodTag)
         if isTracing { note("flood", bridge: device, "by tunnel with key \(hexKey(bridge.floodKey))") }
@@ -65,7 +65,7 @@ extension Simulator {
         let savedKey = key
         for offset in 0..<Int(bridge.floodPortCount) {
             let out = fabric.floodPorts[Int(bridge.floodPortStart) + offset]
-            let port = fabric.ports[Int(out)]
+            let port = portRecords[Int(out)]
             depend(on: port.tag)
             // Ports with outbound filters or the like get their copy under their own key, from the host that decided it.
             if let wanted, !wanted.contains(out) { continue }

@@ -7,8 +7,8 @@ import Wire
 /// Bridges. Most stations are known from the topology, the others are learned from their frames. Requests for known addresses are
 /// answered on the ingress host. Unknown destinations and broadcasts are flooded, with one copy for each other host.
 extension Simulator {
-    mutating func bridgeInput(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) {
-        let bridge = fabric.bridges[Int(port.device)]
+    mutating func bridgeInput(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket) {
+        let bridge = bridgeRecords[Int(port.device)]
         guard bridge.isEnabled else { return drop(.bridgeDisabled, at: index) }
         verdict.mask.include(.etherDestination)
         verdict.mask.include(.etherSource)
@@ -69,23 +69,24 @@ extension Simulator {
 
     /// Forwards a frame to one port of the bridge.
     mutating func deliver(
-        to port: Int32, from index: Int32, _ vlan: UInt16, _ bridge: BridgeRecord, _ packet: borrowing SimulatedPacket
+        to port: Int32, from index: Int32, _ vlan: UInt16, _ bridge: InPlace<BridgeRecord>,
+        _ packet: borrowing SimulatedPacket
     ) {
         var out = port
         if out == index || shareSegment(out, index) { return drop(.sameSegment, at: index) }
-        if fabric.ports[Int(out)].isInSegment {
+        if portRecords[Int(out)].isInSegment {
             guard let carrier = carrier(of: out) else { return drop(.noCarrier, at: out) }
             if isTracing, carrier != out { note("segment", Int(out), "\(fabric.portPaths[Int(carrier)]) carries") }
             out = carrier
         }
-        guard setTag(for: fabric.ports[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
+        guard setTag(for: portRecords[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
         let place = FilterContext(inPort: index, outPort: out, device: bridge.tag)
         guard passes(bridge.outbound, place, at: index, packet) else { return }
         leave(out, from: index, packet)
     }
 
     /// The VLAN of a frame inside the bridge; `nil`: the port doesn't accept the frame.
-    private mutating func classify(_ port: PortRecord, _ bridge: BridgeRecord) -> UInt16? {
+    private mutating func classify(_ port: InPlace<PortRecord>, _ bridge: InPlace<BridgeRecord>) -> UInt16? {
         guard bridge.isVLANAware else {
             verdict.mask.include(.hasVLAN)
             return 0
@@ -104,13 +105,13 @@ extension Simulator {
         case .access: return isTagged ? nil : port.vlan
         case .trunk:
             if !isTagged { return port.vlan == PortRecord.noVLAN ? nil : port.vlan }
-            return fabric.carries(port, id) ? id : nil
+            return fabric.carries(port.record, id) ? id : nil
         }
     }
 
     /// Whether the frame has no tag besides the one that gives its VLAN. Frames with more tags aren't meant for stations of this
     /// network.
-    mutating func isBare(_ bridge: BridgeRecord) -> Bool {
+    mutating func isBare(_ bridge: InPlace<BridgeRecord>) -> Bool {
         guard bridge.isVLANAware else { return !key.hasVLAN }
         verdict.mask.include(.innerVLANTPID)
         return key.innerVLANTPID == 0
@@ -118,18 +119,18 @@ extension Simulator {
 
     /// Gives the frame the tag with which a port sends a VLAN. False: the port isn't in the VLAN.
     @inline(__always)
-    mutating func setTag(for port: PortRecord, _ vlan: UInt16) -> Bool {
-        if !fabric.bridges[Int(port.device)].isVLANAware { return true }
+    mutating func setTag(for port: InPlace<PortRecord>, _ vlan: UInt16) -> Bool {
+        if !bridgeRecords[Int(port.device)].isVLANAware { return true }
         return retag(for: port, vlan)
     }
 
-    private mutating func retag(for port: PortRecord, _ vlan: UInt16) -> Bool {
+    private mutating func retag(for port: InPlace<PortRecord>, _ vlan: UInt16) -> Bool {
         switch port.vlanKind {
         case .access:
             guard port.vlan == vlan else { return false }
             setTag(0)
         case .trunk:
-            guard fabric.carries(port, vlan) else { return false }
+            guard fabric.carries(port.record, vlan) else { return false }
             let isNative = port.vlan == vlan
             if isNative, key.hasVLAN {
                 // Without its outer tag, the frame would get into the VLAN of the inner one.
@@ -166,16 +167,17 @@ extension Simulator {
     }
 
     /// Learns the sender's port before its packet leaves for a service. When the packet returns, this port shows whose it is.
-    mutating func learnAhead(_ index: Int32, _ port: PortRecord) {
+    mutating func learnAhead(_ index: Int32, _ port: InPlace<PortRecord>) {
         let source = key.etherSource
         verdict.mask.include(.etherSource)
         if source.isGroup || source == .zero { return }
-        learn(source, port.vlan, index, port, fabric.bridges[Int(port.device)])
+        learn(source, port.vlan, index, port, bridgeRecords[Int(port.device)])
     }
 
     /// Learns the sender's port, unless the topology declares the sender.
     private mutating func learn(
-        _ source: MACAddress, _ vlan: UInt16, _ index: Int32, _ port: PortRecord, _ bridge: BridgeRecord
+        _ source: MACAddress, _ vlan: UInt16, _ index: Int32, _ port: InPlace<PortRecord>,
+        _ bridge: InPlace<BridgeRecord>
     ) {
         if fabric.station(bridge: port.device, vlan: vlan, mac: source) >= 0 { return }
         let tag = Tag.mac(source, vlan: vlan, bridge: bridge.tag)
@@ -196,7 +198,7 @@ extension Simulator {
     ///   - wanted: the exterior ports that get the frame, in order. Linked bridges always get it. `nil`: all ports.
     ///   - nobody: the reason for the drop if no port gets the frame.
     mutating func flood(
-        _ bridge: BridgeRecord, _ device: Int32, _ vlan: UInt16, from ingress: Int32,
+        _ bridge: InPlace<BridgeRecord>, _ device: Int32, _ vlan: UInt16, from ingress: Int32,
         _ packet: borrowing SimulatedPacket, to wanted: [Int32]? = nil, nobody: DropReason = .nobodyElse
     ) {
         depend(on: bridge.floodTag)
@@ -213,14 +215,14 @@ extension Simulator {
         for offset in 0..<Int(bridge.floodPortCount) {
             let out = fabric.floodPorts[Int(bridge.floodPortStart) + offset]
             if out == ingress { continue }
-            let port = fabric.ports[Int(out)]
+            let port = portRecords[Int(out)]
             // Floods don't reach routers: requests for their addresses were answered before. Routers only learn that a neighbor
             // has moved, and relay DHCP.
-            if port.attachment == .peer, fabric.ports[Int(port.peer)].isRouter {
+            if port.attachment == .peer, portRecords[Int(port.peer)].isRouter {
                 // Frames with more tags aren't meant for routers, and weren't checked for spoofed addresses.
                 guard wanted == nil, isBare(bridge), !bridge.isVLANAware || port.vlan == vlan else { continue }
                 overhear(port.peer)
-                if fabric.ports[Int(port.peer)].relaysDHCP, relayBroadcast(at: port.peer, packet) { isRelayed = true }
+                if portRecords[Int(port.peer)].relaysDHCP, relayBroadcast(at: port.peer, packet) { isRelayed = true }
                 continue
             }
             if let wanted, port.attachment != .peer,
@@ -243,7 +245,7 @@ extension Simulator {
             let hosts = wanted.map { wanted in
                 // Ports with outbound filters or the like get a copy of their own.
                 Set(
-                    wanted.map { fabric.ports[Int($0)] }
+                    wanted.map { portRecords[Int($0)] }
                         .filter { $0.attachment == .remote && !$0.needsOwnCopy && bridge.outbound < 0 }.map(\.host))
             }
             var last: Int32 = -1
@@ -261,7 +263,7 @@ extension Simulator {
     }
 
     private mutating func sendFlood(
-        _ host: Int32, _ bridge: BridgeRecord, _ device: Int32, _ packet: borrowing SimulatedPacket
+        _ host: Int32, _ bridge: InPlace<BridgeRecord>, _ device: Int32, _ packet: borrowing SimulatedPacket
     ) {
         let record = fabric.hosts[Int(host)]
         depend(on: record.tag)

@@ -81,7 +81,7 @@ extension Simulator {
     mutating func reject(at index: Int32, _ place: FilterContext, _ packet: borrowing SimulatedPacket) {
         verdict.isCacheable = false
         guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return }
-        let isRouter = fabric.ports[Int(index)].isRouter && index == place.inPort
+        let isRouter = portRecords[Int(index)].isRouter && index == place.inPort
         let isTCP = key.ipProtocol == IPProtocol.tcp && key.ipFragment != FragmentKind.later
         guard isTCP else {
             if isRouter { return prohibit(at: index, packet) }
@@ -93,7 +93,7 @@ extension Simulator {
             let from = isRouter ? index : lastRouterPort
             guard
                 let frame = resetFrame(
-                    key, from: fabric.ports[Int(from)].mac, to: key.etherSource, packet)
+                    key, from: portRecords[Int(from)].mac, to: key.etherSource, packet)
             else { return }
             if isTracing { note("tcp", Int(from), "reset to \(key.ipSource)") }
             return answer(frame, from: from, isRouted: true)
@@ -116,7 +116,7 @@ extension Simulator {
         let isV6 = key.etherType == EtherType.ipv6
         // "Packet too big" is the only error that may answer multicast (RFC 4443 section 2.4 e.3), which isn't routed here.
         guard !isFlooding, deservesError(packet), let source = errorSource(index, isV6 ? .ipv6 : .ipv4) else { return }
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         let message = isV6 ? v6 : v4
         if isTracing {
             note("icmp", Int(index), "type \(message.type) code \(message.code) to \(key.ipSource), from \(source)")
@@ -151,8 +151,8 @@ extension Simulator {
     }
 
     private mutating func errorSource(_ index: Int32, _ family: AddressFamily) -> IPAddress? {
-        let port = fabric.ports[Int(index)]
-        if let own = fabric.address(of: port, toward: key.ipSource) { return own }
+        let port = portRecords[Int(index)]
+        if let own = fabric.address(of: port.record, toward: key.ipSource) { return own }
         return family == .ipv6 ? IPAddress(IPv6Address.linkLocal(for: port.mac)) : nil
     }
 
@@ -181,14 +181,14 @@ extension Simulator {
 
     mutating func deliverToRouter(_ index: Int32, _ destination: IPAddress, _ packet: borrowing SimulatedPacket) {
         verdict.isCacheable = false
-        if isTracing { note("router", router: fabric.ports[Int(index)].device, "\(destination) is the router's own") }
+        if isTracing { note("router", router: portRecords[Int(index)].device, "\(destination) is the router's own") }
         var destination = destination
         if key.ipDestination != arrivalKey.ipDestination {
             // Reply from the address that the packet was sent to.
             returnToLastRouter()
             destination = key.ipDestination
         }
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         // At an uplink, translations come first: only ICMP that none of them takes is for the daemon.
         if index == ingressPort, port.companion >= 0, !port.isDaemon,
             key.etherType == EtherType.ipv6 ? key.ipProtocol == IPProtocol.icmpv6 : key.ipProtocol == IPProtocol.icmp,
@@ -224,7 +224,7 @@ extension Simulator {
         if isTracing { note("icmp", Int(index), "echo reply from \(destination)") }
         answer(
             Frame.icmp(
-                etherSource: fabric.ports[Int(index)].mac, etherDestination: key.etherSource, source: destination,
+                etherSource: portRecords[Int(index)].mac, etherDestination: key.etherSource, source: destination,
                 destination: key.ipSource, type: type, code: 0, rest: rest, data: Array(request[8...])),
             from: index, isRouted: true)
     }
@@ -232,7 +232,7 @@ extension Simulator {
     /// No service listens at a router's address: a connection attempt is refused (RFC 9293 section 3.10.7.1).
     private mutating func reset(_ index: Int32, _ destination: IPAddress, _ packet: borrowing SimulatedPacket) {
         drop(.consumed, at: index)
-        guard let frame = resetFrame(key, from: fabric.ports[Int(index)].mac, to: key.etherSource, packet) else {
+        guard let frame = resetFrame(key, from: portRecords[Int(index)].mac, to: key.etherSource, packet) else {
             return
         }
         if isTracing { note("tcp", Int(index), "refused: nothing listens at \(destination)") }

@@ -9,7 +9,8 @@ extension Simulator {
 
     /// Answers an ARP request for a declared address. True: the frame goes no further.
     mutating func answerARP(
-        _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: BridgeRecord, _ packet: borrowing SimulatedPacket
+        _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: InPlace<BridgeRecord>,
+        _ packet: borrowing SimulatedPacket
     ) -> Bool {
         // This reads more of the ARP packet than every kernel can match, so it can't become a flow.
         verdict.isCacheable = false
@@ -22,8 +23,8 @@ extension Simulator {
         // The owner probes its own address, or the owner is on the sender's side of the bridge.
         if found.mac == key.arpSource || found.port == index { return false }
         guard let mac = found.mac else { return ask(found, index, vlan, device, bridge, packet) }
-        if tellsNewMAC(index), !fabric.ports[Int(found.owner)].isRouter { return false }
-        if fabric.ports[Int(found.owner)].isRouter {
+        if tellsNewMAC(index), !portRecords[Int(found.owner)].isRouter { return false }
+        if portRecords[Int(found.owner)].isRouter {
             learnNeighbor(IPAddress(sender), key.arpSource, owner: found.owner)
         }
         if isTracing {
@@ -40,13 +41,13 @@ extension Simulator {
 
     /// Whether the sender's MAC is new. Neighbors must then see its request, or they keep sending to the previous MAC.
     private mutating func tellsNewMAC(_ index: Int32) -> Bool {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         return port.macSource == .awaited || port.macSource == .learned && port.mac != key.etherSource
     }
 
     /// Forwards a request only to the machine that has the address. Its MAC isn't known yet, and its reply will show it.
     private mutating func ask(
-        _ neighbor: Neighbor, _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: BridgeRecord,
+        _ neighbor: Neighbor, _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: InPlace<BridgeRecord>,
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
         if isTracing {
@@ -73,7 +74,8 @@ extension Simulator {
 
     /// Answers a neighbor solicitation for a declared address. True: the frame goes no further.
     mutating func answerSolicitation(
-        _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: BridgeRecord, _ packet: borrowing SimulatedPacket
+        _ index: Int32, _ vlan: UInt16, _ device: Int32, _ bridge: InPlace<BridgeRecord>,
+        _ packet: borrowing SimulatedPacket
     ) -> Bool {
         verdict.mask.include(.ipProtocol)
         guard key.ipProtocol == IPProtocol.icmpv6 else { return false }
@@ -97,8 +99,8 @@ extension Simulator {
         }
         if found.mac == key.etherSource || found.port == index { return false }
         guard let mac = found.mac else { return ask(found, index, vlan, device, bridge, packet) }
-        if tellsNewMAC(index), !fabric.ports[Int(found.owner)].isRouter { return false }
-        let isRouter = fabric.ports[Int(found.owner)].isRouter
+        if tellsNewMAC(index), !portRecords[Int(found.owner)].isRouter { return false }
+        let isRouter = portRecords[Int(found.owner)].isRouter
         // Duplicate address detection sends from "::", and its reply goes to all nodes (RFC 4861 section 7.2.4).
         let destination = source.isUnspecified ? IPv6Address.allNodes : source
         if isRouter, !source.isUnspecified, key.arpSource != .zero {
@@ -119,14 +121,14 @@ extension Simulator {
 
     /// Adds the tag with which a bridge port sends a VLAN.
     mutating func withTag(_ frame: [UInt8], vlan: UInt16, port: Int32) -> [UInt8] {
-        let record = fabric.ports[Int(port)]
+        let record = portRecords[Int(port)]
         guard record.vlanKind == .trunk, record.vlan != vlan else { return frame }
         return Frame.tagged(frame, vlan: vlan)
     }
 
     // MARK: - On a router: its own addresses
 
-    mutating func routerARP(_ index: Int32, _ port: PortRecord) {
+    mutating func routerARP(_ index: Int32, _ port: InPlace<PortRecord>) {
         verdict.isCacheable = false
         guard let sender = key.ipSource.v4, let target = key.ipDestination.v4 else {
             return drop(.malformed, at: index)
@@ -166,14 +168,14 @@ extension Simulator {
         } else {
             return
         }
-        switch state.neighbor(address, port: fabric.ports[Int(index)].tag) {
+        switch state.neighbor(address, port: portRecords[Int(index)].tag) {
         case .unknown, .at(mac): return
         case .at, .unreachable: learnNeighbor(address, mac, owner: index)
         }
     }
 
     /// Handles neighbor discovery at a router port. True: the packet was such a message.
-    mutating func routerND(_ index: Int32, _ port: PortRecord) -> Bool {
+    mutating func routerND(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
         verdict.mask.include(.ipProtocol)
         guard key.ipProtocol == IPProtocol.icmpv6 else { return false }
         verdict.mask.include(.ipFragment)
@@ -209,10 +211,10 @@ extension Simulator {
     }
 
     /// Whether a router port answers ARP and ND for an address: its own, or a translated one in its networks.
-    mutating func answers(for address: IPAddress, at port: PortRecord) -> Bool {
+    mutating func answers(for address: IPAddress, at port: InPlace<PortRecord>) -> Bool {
         if fabric.owns(port, address) { return true }
-        let translation = fabric.routers[Int(port.device)].translation
-        guard translation >= 0, fabric.isOnLink(address, port),
+        let translation = routerRecords[Int(port.device)].translation
+        guard translation >= 0, fabric.isOnLink(address, port.record),
             let view = fabric.tables.policy.translations[Int(translation)]
         else { return false }
         return view.pointee.answered.holds(address).isMember
@@ -220,10 +222,10 @@ extension Simulator {
 
     /// Whether an address may be a neighbor of a port: it is in the port's networks, or a route names it. Providers assign single
     /// addresses with a gateway in another network.
-    private mutating func isNeighbor(_ address: IPAddress, of index: Int32, _ port: PortRecord) -> Bool {
-        if fabric.isOnLink(address, port) || address.v6?.isLinkLocal == true { return true }
+    private mutating func isNeighbor(_ address: IPAddress, of index: Int32, _ port: InPlace<PortRecord>) -> Bool {
+        if fabric.isOnLink(address, port.record) || address.v6?.isLinkLocal == true { return true }
         if fabric.tables.farGateways[index]?.contains(address) == true { return true }
-        let router = fabric.routers[Int(port.device)]
+        let router = routerRecords[Int(port.device)]
         let match = fabric.routing.lookup(address, root: address.family == .ipv6 ? router.root6 : router.root4)
         return fabric.routing.indices(of: match).contains { place in
             let route = fabric.routing.routes[place]
@@ -235,10 +237,10 @@ extension Simulator {
     /// hosts receive it.
     mutating func learnNeighbor(_ address: IPAddress, _ mac: MACAddress, owner: Int32) {
         guard !mac.isGroup, mac != .zero, !address.isMulticast, (address.high | address.low) != 0 else { return }
-        let port = fabric.ports[Int(owner)]
+        let port = portRecords[Int(owner)]
         guard isNeighbor(address, of: owner, port) else { return }
         if port.attachment == .peer {
-            let peer = fabric.ports[Int(port.peer)]
+            let peer = portRecords[Int(port.peer)]
             if peer.isRouter { return }
             if fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac != nil { return }
         }
@@ -250,15 +252,15 @@ extension Simulator {
 
     /// The MAC of a next hop behind a router port; `nil`: the packet has to wait, or the next hop is unreachable.
     mutating func resolve(_ address: IPAddress, behind index: Int32) -> MACAddress? {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         if port.attachment == .peer {
-            let peer = fabric.ports[Int(port.peer)]
+            let peer = portRecords[Int(port.peer)]
             if peer.isRouter {
                 depend(on: peer.tag)
                 if answers(for: address, at: peer) { return peer.mac }
                 return nil
             }
-            let bridge = fabric.bridges[Int(peer.device)]
+            let bridge = bridgeRecords[Int(peer.device)]
             depend(on: bridge.stationsTag)
             if let mac = fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac {
                 if isTracing { note("arp", Int(index), "\(address) is \(mac) (topology)") }

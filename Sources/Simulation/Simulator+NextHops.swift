@@ -11,7 +11,7 @@ import Wire
 /// replicated like one.
 extension Simulator {
     /// Records the next hop that a packet from outside came from. `port` is where the packet entered the router.
-    mutating func noteNextHop(_ port: Int32, root: Int32, _ router: RouterRecord) {
+    mutating func noteNextHop(_ port: Int32, root: Int32, _ router: InPlace<RouterRecord>) {
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
         let routes = fabric.routing.indices(of: match)
@@ -92,9 +92,9 @@ extension Simulator {
     /// Whether a packet that entered by a port came from a route's gateway, as far as the gateway's MAC is known.
     private mutating func isFrom(_ route: RouteRecord, _ index: Int32) -> Bool {
         guard route.port == index else { return false }
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         if port.attachment == .peer {
-            let peer = fabric.ports[Int(port.peer)]
+            let peer = portRecords[Int(port.peer)]
             if peer.isRouter { return peer.mac == key.etherSource }
             if let mac = fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: route.gateway)?.mac {
                 return mac == key.etherSource

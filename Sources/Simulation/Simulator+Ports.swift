@@ -32,7 +32,7 @@ import Wire
 extension Simulator {
     /// Lets the packet enter a device by one of its ports.
     mutating func enter(_ index: Int32, _ packet: borrowing SimulatedPacket) {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         depend(on: port.tag)
         // 1. Admission
         portsEntered += 1
@@ -42,7 +42,7 @@ extension Simulator {
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
         if port.isDaemon { return sendForDaemon(index, port) }
         if port.isInSegment, index == ingressPort, isTurnedAway(index, port) { return }
-        let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
+        let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
         traversed[traversedCount] = device.bits
         traversedCount += 1
         if port.isRouter { (arrivalKey, arrivalID) = (key, queryID) }
@@ -57,7 +57,7 @@ extension Simulator {
         // 3. Source check
         if port.sentChain >= 0 {
             noteGroups(port)
-            guard passesGuard(port, at: index, packet) else { return }
+            guard passesGuard(port.record, at: index, packet) else { return }
         }
         // 4. Mirrors
         if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
@@ -77,7 +77,7 @@ extension Simulator {
 
     /// Continues ``enter(_:_:)`` behind the services that the port's traffic is redirected through.
     mutating func enterBehindServices(
-        _ index: Int32, _ port: PortRecord, _ device: Tag, _ packet: borrowing SimulatedPacket
+        _ index: Int32, _ port: InPlace<PortRecord>, _ device: Tag, _ packet: borrowing SimulatedPacket
     ) {
         // 8. Filters
         let place = FilterContext(inPort: index, outPort: -1, device: device)
@@ -97,7 +97,7 @@ extension Simulator {
     ///
     /// - Parameter from: the port by which the packet entered the device; -1: the device made the packet.
     mutating func leave(_ index: Int32, from: Int32, _ packet: borrowing SimulatedPacket) {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         depend(on: port.tag)
         // A. Admission
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
@@ -107,13 +107,13 @@ extension Simulator {
         }
         // B. Outbound chain
         if port.outbound >= 0, !isFromBridge {
-            let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
+            let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
             let place = FilterContext(inPort: from, outPort: index, device: device)
             guard passes(port.outbound, place, at: index, packet) else { return }
         }
         // C. Security groups
         if port.receivedChain >= 0, !isFromBridge {
-            let place = FilterContext(inPort: from, outPort: index, device: fabric.bridges[Int(port.device)].tag)
+            let place = FilterContext(inPort: from, outPort: index, device: bridgeRecords[Int(port.device)].tag)
             noteGroups(port)
             guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
         }
@@ -127,7 +127,8 @@ extension Simulator {
     }
 
     /// Continues ``leave(_:from:_:)`` behind the services that the port's traffic is redirected through.
-    mutating func leaveBehindServices(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) {
+    mutating func leaveBehindServices(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket)
+    {
         // F. MTU
         if port.mtu > 0 {
             let mtu = port.mtu - tagLength
@@ -153,7 +154,7 @@ extension Simulator {
     }
 
     /// Notes that the verdict depends on all security groups of a port.
-    mutating func noteGroups(_ port: PortRecord) {
+    mutating func noteGroups(_ port: InPlace<PortRecord>) {
         for offset in 0..<Int(port.groupCount) {
             depend(on: Tag(bits: fabric.tables.portGroups[Int(port.groupStart) + offset]))
         }

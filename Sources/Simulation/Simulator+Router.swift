@@ -7,8 +7,8 @@ import Wire
 /// Routers. They translate the packet's destination, apply the inbound chain, and choose a route. Then they apply the outbound chain
 /// and translate the source. So filters see machines by their own addresses.
 extension Simulator {
-    mutating func routerInput(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) {
-        let router = fabric.routers[Int(port.device)]
+    mutating func routerInput(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket) {
+        let router = routerRecords[Int(port.device)]
         depend(on: router.tag)
         verdict.mask.include(.etherDestination)
         verdict.mask.include(.vlan)
@@ -35,7 +35,8 @@ extension Simulator {
     }
 
     private mutating func routeIPv4(
-        _ index: Int32, _ port: PortRecord, _ router: RouterRecord, _ isGroup: Bool, _ packet: borrowing SimulatedPacket
+        _ index: Int32, _ port: InPlace<PortRecord>, _ router: InPlace<RouterRecord>, _ isGroup: Bool,
+        _ packet: borrowing SimulatedPacket
     ) {
         // Headers that couldn't be parsed have no protocol, no TTL and no addresses.
         verdict.mask.includeSource(prefix: 8)
@@ -71,7 +72,8 @@ extension Simulator {
     }
 
     private mutating func routeIPv6(
-        _ index: Int32, _ port: PortRecord, _ router: RouterRecord, _ isGroup: Bool, _ packet: borrowing SimulatedPacket
+        _ index: Int32, _ port: InPlace<PortRecord>, _ router: InPlace<RouterRecord>, _ isGroup: Bool,
+        _ packet: borrowing SimulatedPacket
     ) {
         verdict.mask.includeSource(prefix: 16)
         let top = key.words[11] >> 48
@@ -107,7 +109,7 @@ extension Simulator {
 
     /// Whether the packet is a health check of a pool member, or the reply to one.
     @inline(__always)
-    private mutating func isCheck(from port: PortRecord) -> Bool {
+    private mutating func isCheck(from port: InPlace<PortRecord>) -> Bool {
         if port.isMonitor { return true }
         // Without translation in this router, the match belongs to another router or packet.
         guard translating.view >= 0, let match = translating.match, match.side == .reply else { return false }
@@ -116,7 +118,8 @@ extension Simulator {
 
     /// Finds the route of the packet and sends it there.
     private mutating func route(
-        _ destination: IPAddress, root: Int32, _ index: Int32, _ port: PortRecord, _ router: RouterRecord,
+        _ destination: IPAddress, root: Int32, _ index: Int32, _ port: InPlace<PortRecord>,
+        _ router: InPlace<RouterRecord>,
         _ packet: borrowing SimulatedPacket
     ) {
         let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
@@ -132,7 +135,7 @@ extension Simulator {
         }
         let width = destination.family.width
         let staticMatch = fabric.routing.lookup(destination, root: root)
-        let learned = fabric.learned.routers.isEmpty ? nil : LearnedLookup(fabric, router, destination)
+        let learned = fabric.learned.routers.isEmpty ? nil : LearnedLookup(fabric, router.tag, destination)
         // The result depends on both lookups, so match the bits that either has read.
         let bits = rounded(max(staticMatch.bits, learned?.match.bits ?? 0), width)
         verdict.mask.includeDestination(prefix: bits)
@@ -197,19 +200,19 @@ extension Simulator {
 
     /// The route by which a port's router sends packets of its own.
     mutating func ownRoute(to destination: IPAddress, from index: Int32) -> RouteRecord? {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         guard port.isRouter else { return nil }
-        let router = fabric.routers[Int(port.device)]
+        let router = routerRecords[Int(port.device)]
         skippedRoutes = 0
         let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
-        let learned = LearnedLookup(fabric, router, destination)
+        let learned = LearnedLookup(fabric, router.tag, destination)
         let route = choose(staticMatch, learned, destination, root: root, router)?.route
         return route?.action == .forward ? route : nil
     }
 
     private mutating func forward(
-        _ route: RouteRecord, _ prefixLength: Int, _ index: Int32, _ port: PortRecord,
+        _ route: RouteRecord, _ prefixLength: Int, _ index: Int32, _ port: InPlace<PortRecord>,
         _ packet: borrowing SimulatedPacket
     ) {
         verdict.mask.include(.ipTTL)
@@ -228,7 +231,7 @@ extension Simulator {
                     + (isDirect ? "connected" : "via \(route.gateway)")
                     + ", port \(fabric.portPaths[Int(route.port)]), ttl \(ttl) -> \(ttl - 1)")
         }
-        let router = fabric.routers[Int(port.device)]
+        let router = routerRecords[Int(port.device)]
         let place = FilterContext(inPort: index, outPort: route.port, device: router.tag)
         guard isCheck(from: port) || passes(router.outbound, place, at: index, packet) else { return }
         if router.translation >= 0 {
@@ -251,7 +254,7 @@ extension Simulator {
     /// Addresses the frame from a router's port to its next hop.
     @inline(__always)
     private mutating func setMACs(from port: Int32, to mac: MACAddress) {
-        key.etherSource = fabric.ports[Int(port)].mac
+        key.etherSource = portRecords[Int(port)].mac
         key.etherDestination = mac
         written.include(.etherSource)
         written.include(.etherDestination)
@@ -260,9 +263,25 @@ extension Simulator {
 
     /// The route for the packet and the length of its prefix. The longest prefix with a usable route wins. If a static and a
     /// learned prefix are equal, the static one does.
+    @inline(__always)
     private mutating func choose(
         _ staticMatch: TrieMatch, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
-        _ router: RouterRecord
+        _ router: InPlace<RouterRecord>
+    ) -> (route: RouteRecord, length: Int)? {
+        // Most prefixes have one route, for all sources.
+        if learned == nil, case let routes = fabric.routing.indices(of: staticMatch), routes.count == 1 {
+            let route = fabric.routing.routes[routes.lowerBound]
+            if route.sourceLength == 0, route.port < 0 || portRecords[Int(route.port)].attachment != .remote {
+                return (route, staticMatch.length)
+            }
+        }
+        return search(staticMatch, learned, destination, root: root, router)
+    }
+
+    @inline(never)
+    private mutating func search(
+        _ staticMatch: TrieMatch, _ learned: LearnedLookup?, _ destination: IPAddress, root: Int32,
+        _ router: InPlace<RouterRecord>
     ) -> (route: RouteRecord, length: Int)? {
         var (staticMatch, learned) = (staticMatch, learned)
         while true {
@@ -309,14 +328,14 @@ extension Simulator {
     /// Whether packets sent by a route are likely to arrive. A route by a port of another host is skipped while that host doesn't
     /// answer, as if the port were unplugged.
     private mutating func isAlive(_ route: RouteRecord) -> Bool {
-        guard skippedRoutes >= 0, route.port >= 0, fabric.ports[Int(route.port)].attachment == .remote else {
+        guard skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
             return true
         }
-        return isHostReachable(of: fabric.ports[Int(route.port)])
+        return isHostReachable(of: portRecords[Int(route.port)])
     }
 
     /// Whether packets sent to a port are likely to arrive at its host.
-    mutating func isHostReachable(of port: PortRecord) -> Bool {
+    mutating func isHostReachable(of port: InPlace<PortRecord>) -> Bool {
         guard port.attachment == .remote, port.host >= 0 else { return true }
         let host = fabric.hosts[Int(port.host)].tag
         let path = Tag.path(host: host)

@@ -53,6 +53,9 @@ package struct Simulator: ~Copyable {
     package var isTracing = false
 
     let fabric: Fabric
+    let portRecords: RecordTable<PortRecord>
+    let bridgeRecords: RecordTable<BridgeRecord>
+    let routerRecords: RecordTable<RouterRecord>
     let state: any FlowStateView
 
     // State of the current packet. `key` is its header with all changes so far.
@@ -109,6 +112,7 @@ package struct Simulator: ~Copyable {
 
     package init(fabric: Fabric, state: any FlowStateView) {
         self.fabric = fabric
+        (portRecords, bridgeRecords, routerRecords) = (fabric.portRecords, fabric.bridgeRecords, fabric.routerRecords)
         self.state = state
         tags = .allocate(capacity: Self.tagRoom)
         traversed = .allocate(capacity: SimulationLimits.portsEntered + 1)

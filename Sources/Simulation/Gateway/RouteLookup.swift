@@ -8,8 +8,8 @@ struct LearnedLookup {
     var match: TrieMatch
 
     /// `nil`: the router learned no routes.
-    init?(_ fabric: Fabric, _ router: RouterRecord, _ destination: IPAddress) {
-        guard let routes = fabric.learned.routers[router.tag] else { return nil }
+    init?(_ fabric: Fabric, _ router: Tag, _ destination: IPAddress) {
+        guard let routes = fabric.learned.routers[router] else { return nil }
         self.routes = routes
         match = routes.lookup(destination)
     }
@@ -18,7 +18,7 @@ struct LearnedLookup {
 extension Simulator {
     /// Chooses among the sorted next hops of a destination: the lowest usable cost, then this host's own uplinks if they are
     /// preferred, then by hash. `nil`: none is usable.
-    mutating func choose(_ nextHops: [LearnedNextHop], _ router: RouterRecord) -> RouteRecord? {
+    mutating func choose(_ nextHops: [LearnedNextHop], _ router: InPlace<RouterRecord>) -> RouteRecord? {
         var (first, end, count, near) = (-1, nextHops.count, 0, 0)
         for index in nextHops.indices {
             if first >= 0, nextHops[index].metric != nextHops[first].metric {
@@ -28,14 +28,14 @@ extension Simulator {
             guard let port = port(of: nextHops[index], router) else { continue }
             if first < 0 { first = index }
             count += 1
-            if fabric.ports[Int(port)].attachment == .local { near += 1 }
+            if portRecords[Int(port)].attachment == .local { near += 1 }
         }
         if first < 0 { return nil }
         let isNear = router.prefersNear && near > 0
         let hash = (isNear ? near : count) > 1 ? flowHash() : 0
         var best: (nextHop: LearnedNextHop, port: Int32, rank: UInt64)?
         for nextHop in nextHops[first..<end] {
-            guard let port = port(of: nextHop, router), !isNear || fabric.ports[Int(port)].attachment == .local else {
+            guard let port = port(of: nextHop, router), !isNear || portRecords[Int(port)].attachment == .local else {
                 continue
             }
             let rank = mix(hash ^ nextHop.identity, 0xa076_1d64_78bd_642f)
@@ -45,11 +45,11 @@ extension Simulator {
     }
 
     /// The uplink of a next hop; `nil`: it isn't usable, or its host doesn't answer.
-    private mutating func port(of nextHop: LearnedNextHop, _ router: RouterRecord) -> Int32? {
+    private mutating func port(of nextHop: LearnedNextHop, _ router: InPlace<RouterRecord>) -> Int32? {
         if lastTag != nextHop.port { depend(on: nextHop.port) }
         guard let index = fabric.port(nextHop.port)?.value else { return nil }
-        let port = fabric.ports[Int(index)]
-        guard port.isRouter, port.companion >= 0, port.isEnabled, fabric.routers[Int(port.device)].tag == router.tag,
+        let port = portRecords[Int(index)]
+        guard port.isRouter, port.companion >= 0, port.isEnabled, routerRecords[Int(port.device)].tag == router.tag,
             skippedRoutes < 0 || isHostReachable(of: port)
         else { return nil }
         return index

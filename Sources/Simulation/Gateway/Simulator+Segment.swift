@@ -9,7 +9,7 @@ import Wire
 /// segment, it never leaves by another. Stations that were learned at any port of a segment are reached by the active one.
 extension Simulator {
     /// Whether a port may send and receive: it is in no segment, or it is the active port there.
-    mutating func carries(_ index: Int32, _ port: PortRecord) -> Bool {
+    mutating func carries(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
         !port.isInSegment || carrier(of: index) == index
     }
 
@@ -22,14 +22,14 @@ extension Simulator {
     /// Drops frames that a port of a segment must not accept. These are all frames at a standby port, and frames of this
     /// network's own stations. The latter come back from outside while hosts disagree on the active port. Returns whether the
     /// frame was dropped.
-    mutating func isTurnedAway(_ index: Int32, _ port: PortRecord) -> Bool {
+    mutating func isTurnedAway(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
         // When a port has moved, its previous host still accepts a machine's frames for a moment. Frames from outside also reach
         // the new host, so drop them.
         guard port.attachment == .local, carries(index, port) else {
             drop(.standby, at: index)
             return true
         }
-        let bridge = fabric.bridges[Int(port.device)]
+        let bridge = bridgeRecords[Int(port.device)]
         depend(on: bridge.stationsTag)
         verdict.mask.include(.etherSource)
         verdict.mask.include(.etherType)

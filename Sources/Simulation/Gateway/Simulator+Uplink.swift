@@ -7,10 +7,10 @@ import Wire
 /// Packets that it sends leave by the uplink. The router itself answers ARP and ND, so that forwarding doesn't need the daemon.
 extension Simulator {
     /// Sends a packet of an uplink's daemon out of the uplink.
-    mutating func sendForDaemon(_ index: Int32, _ port: PortRecord) {
+    mutating func sendForDaemon(_ index: Int32, _ port: InPlace<PortRecord>) {
         verdict.mask.include(.etherSource)
         guard port.companion >= 0 else { return drop(.unplugged, at: index) }
-        let uplink = fabric.ports[Int(port.companion)]
+        let uplink = portRecords[Int(port.companion)]
         depend(on: uplink.tag)
         // The daemon may send only from the uplink's MAC.
         guard key.etherSource == uplink.mac else { return drop(.spoofedMAC, at: index) }
@@ -21,7 +21,7 @@ extension Simulator {
     }
 
     /// Hands packets that are for an uplink's daemon to it. True: the frame goes no further.
-    mutating func reachesDaemon(_ index: Int32, _ port: PortRecord) -> Bool {
+    mutating func reachesDaemon(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
         verdict.mask.include(.etherDestination)
         let isGroup = key.etherDestination.isGroup
         guard isGroup || key.etherDestination == port.mac else { return false }
@@ -41,7 +41,7 @@ extension Simulator {
         }
     }
 
-    private mutating func isForDaemon(_ index: Int32, _ port: PortRecord, _ isGroup: Bool) -> Bool {
+    private mutating func isForDaemon(_ index: Int32, _ port: InPlace<PortRecord>, _ isGroup: Bool) -> Bool {
         let destination = key.ipDestination
         let width = destination.family.width
         let isV4 = destination.family == .ipv4
@@ -95,7 +95,7 @@ extension Simulator {
 
     /// Hands a packet of the link to the daemon, except for neighbor discovery that the router answers. Advertisements go to
     /// both. True: the frame goes no further.
-    private mutating func isDiscovery(_ port: PortRecord, isForAll: Bool) -> Bool {
+    private mutating func isDiscovery(_ port: InPlace<PortRecord>, isForAll: Bool) -> Bool {
         verdict.mask.include(.ipProtocol)
         var type: UInt8 = 0
         if key.ipProtocol == IPProtocol.icmpv6 {
@@ -110,7 +110,7 @@ extension Simulator {
     }
 
     /// Whether a destination is one of the port's addresses. Matches only the bits that decide.
-    private mutating func isOwn(_ port: PortRecord, _ destination: IPAddress, _ width: Int) -> Bool {
+    private mutating func isOwn(_ port: InPlace<PortRecord>, _ destination: IPAddress, _ width: Int) -> Bool {
         for offset in 0..<Int(port.addressCount)
         where isSame(fabric.addresses[Int(port.addressStart) + offset].address, destination, width) {
             return true
@@ -125,8 +125,8 @@ extension Simulator {
     }
 
     /// Sends the frame to an uplink's daemon, unchanged.
-    mutating func hand(to uplink: PortRecord, _ reason: String) {
-        let daemon = fabric.ports[Int(uplink.companion)]
+    mutating func hand(to uplink: InPlace<PortRecord>, _ reason: String) {
+        let daemon = portRecords[Int(uplink.companion)]
         depend(on: daemon.tag)
         guard daemon.attachment == .local, daemon.isEnabled else { return drop(.unplugged, at: uplink.companion) }
         if isTracing { note("daemon", Int(uplink.companion), reason) }

@@ -86,7 +86,7 @@ extension Simulator {
     /// Keeps the connections of a datagram that the receiver's security groups drop, if the sender is in such groups too: see
     /// ``ConnectionUse/isBlocked``. Other senders need no such state, and scans from outside must not fill the table.
     mutating func noteBlocked() {
-        guard key.ipProtocol == IPProtocol.udp, ingressPort >= 0, fabric.ports[Int(ingressPort)].sentChain >= 0,
+        guard key.ipProtocol == IPProtocol.udp, ingressPort >= 0, portRecords[Int(ingressPort)].sentChain >= 0,
             !isFlooding
         else { return }
         for index in verdict.connections.indices where verdict.connections[index].isNew {
@@ -135,7 +135,7 @@ extension Simulator {
 
     private mutating func noteState(_ text: String, _ tuple: ConnectionTuple, _ place: FilterContext) {
         // Packets that a device made have no ingress port.
-        let port = fabric.ports[Int(place.inPort >= 0 ? place.inPort : place.outPort)]
+        let port = portRecords[Int(place.inPort >= 0 ? place.inPort : place.outPort)]
         let name = port.isRouter ? fabric.routerPaths[Int(port.device)] : fabric.bridgePaths[Int(port.device)]
         noteDevice("state", name, "\(text): \(tuple)")
     }

@@ -258,7 +258,7 @@ extension Simulator {
 
     private mutating func isOne(_ port: Int32, _ extra: ChainExtra, _ chain: ChainView) -> Bool {
         guard port >= 0 else { return extra.whenAbsent }
-        let tag = fabric.ports[Int(port)].tag.bits
+        let tag = portRecords[Int(port)].tag.bits
         let low = (Int(extra.value)..<Int(extra.value + extra.mask)).partitionPoint { chain.tags[$0] < tag }
         let found = low < Int(extra.value + extra.mask) && chain.tags[low] == tag
         return found != extra.isInverted
@@ -267,7 +267,7 @@ extension Simulator {
     /// Whether a port is in a group. The verdict depends on the port's tag, which covers its groups.
     private mutating func isMember(_ port: Int32, _ extra: ChainExtra) -> Bool {
         guard port >= 0 else { return extra.whenAbsent }
-        let record = fabric.ports[Int(port)]
+        let record = portRecords[Int(port)]
         for offset in 0..<Int(record.groupCount)
         where fabric.tables.portGroups[Int(record.groupStart) + offset] == extra.value { return !extra.isInverted }
         return extra.isInverted

@@ -17,7 +17,7 @@ extension Simulator {
 
     /// Answers a DHCP request, ahead of all filters but the guard. Returns true if the frame ends here.
     mutating func answerDHCP(
-        _ program: DHCPProgram, _ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket
+        _ program: DHCPProgram, _ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard isForServer(program), isDatagram(to: DHCPMessage.serverPort) else { return false }
         guard let message = DHCPMessage(dhcpPayload(packet)), message.isRequest else {
@@ -57,7 +57,7 @@ extension Simulator {
     }
 
     private mutating func serve(
-        _ message: DHCPMessage, _ program: DHCPProgram, _ index: Int32, _ port: PortRecord
+        _ message: DHCPMessage, _ program: DHCPProgram, _ index: Int32, _ port: InPlace<PortRecord>
     ) {
         guard let client = client(message, program, port) else {
             if isTracing { note("dhcp", Int(index), "\(message.kind) of \(message.mac): no network for this client") }
@@ -106,7 +106,8 @@ extension Simulator {
     // MARK: - Addresses
 
     /// Identifies the client and its network: one where the topology gives it an address, or else one with a pool.
-    private mutating func client(_ message: DHCPMessage, _ program: DHCPProgram, _ port: PortRecord) -> Client? {
+    private mutating func client(_ message: DHCPMessage, _ program: DHCPProgram, _ port: InPlace<PortRecord>) -> Client?
+    {
         var identity = mix(message.mac.bits | 1 << 48, 0x9e37_79b9_7f4a_7c15)
         // In security groups, only the MAC identifies a machine. With other identifiers it could lease several addresses.
         for byte in port.sentChain < 0 ? message.options[DHCPMessage.Option.client] ?? [] : [] {
@@ -116,7 +117,7 @@ extension Simulator {
         if port.sentChain >= 0 { identity = mix(identity ^ port.tag.bits, 0x8ebc_6af0_9c88_c6e3) }
         func make(_ network: DHCPProgram.Network, own: IPAddress? = nil, name: String? = nil) -> Client {
             let lease = LeaseClient(
-                identity: identity | 1, port: port, pool: network.pool, own: own, seconds: network.subnet.lease)
+                identity: identity | 1, port: port.record, pool: network.pool, own: own, seconds: network.subnet.lease)
             return Client(message: message, lease: lease, network: network, name: name)
         }
         let isRelayed = message.relay.bits != 0
@@ -127,7 +128,7 @@ extension Simulator {
         for network in near {
             if let host = network.hosts[message.mac] { return make(network, own: host.address, name: host.name) }
             guard port.mac == message.mac || port.macSource == .awaited, !isRelayed else { continue }
-            if let own = fabric.addresses(of: port).map(\.address).first(where: network.subnet.subnet.contains) {
+            if let own = fabric.addresses(of: port.record).map(\.address).first(where: network.subnet.subnet.contains) {
                 return make(network, own: own, name: name(of: port))
             }
         }
@@ -139,14 +140,14 @@ extension Simulator {
 
     /// An address in the client's network: from the relay's link selection (RFC 3527 section 3), from the client's subnet
     /// selection (RFC 3011), or the relay's own address. `nil`: any network of the bridge.
-    private mutating func link(_ message: DHCPMessage, _ port: PortRecord) -> IPv4Address? {
+    private mutating func link(_ message: DHCPMessage, _ port: InPlace<PortRecord>) -> IPv4Address? {
         if let link = message.relayed(.link) { return link }
         // A machine in security groups can't choose, or it could get an address besides its own.
         if port.sentChain < 0, let link = message.address(DHCPMessage.Option.subnetSelection) { return link }
         return message.relay.bits != 0 ? message.relay : nil
     }
 
-    mutating func name(of port: PortRecord) -> String? {
+    mutating func name(of port: InPlace<PortRecord>) -> String? {
         fabric.port(port.tag).map { fabric.path($0).name }
     }
 

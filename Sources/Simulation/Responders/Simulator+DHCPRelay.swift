@@ -41,14 +41,14 @@ extension Simulator {
 
     /// The port's agent, if it is in service and the packet is a datagram for it.
     private mutating func relayAgent(at index: Int32) -> DHCPRelayAgent? {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         guard let family = servers(of: index).first?.family, isDatagram(to: DHCPRelayAgent.port(family)) else {
             return nil
         }
-        let router = fabric.routers[Int(port.device)]
+        let router = routerRecords[Int(port.device)]
         depend(on: router.tag)
         guard port.isEnabled, router.isEnabled else { return nil }
-        return fabric.addresses(of: port).first { $0.address.family == family }.map {
+        return fabric.addresses(of: port.record).first { $0.address.family == family }.map {
             DHCPRelayAgent(address: $0.address)
         }
     }
@@ -57,7 +57,7 @@ extension Simulator {
         let origin = Int(ingressPort >= 0 ? ingressPort : index)
         let sender = DHCPRelayAgent.Sender(
             mac: key.etherSource, address: key.ipSource, port: fabric.portPaths[origin].description,
-            mayActForOthers: fabric.ports[origin].sentChain < 0)
+            mayActForOthers: portRecords[origin].sentChain < 0)
         do {
             let payload = try agent.forward(request, from: sender)
             for server in servers(of: index) {
@@ -81,7 +81,7 @@ extension Simulator {
         do {
             let delivery = try agent.deliver(reply)
             if isTracing { note("dhcp", Int(index), "reply of \(key.ipSource): relayed to \(delivery.address)") }
-            let linkLocal = IPAddress(IPv6Address.linkLocal(for: fabric.ports[Int(index)].mac))
+            let linkLocal = IPAddress(IPv6Address.linkLocal(for: portRecords[Int(index)].mac))
             let source = delivery.address.v6?.isLinkLocal == true ? linkLocal : agent.address
             send(delivery.payload, from: source, index, to: delivery.address, port: delivery.port, mac: delivery.mac)
         } catch {
@@ -95,7 +95,7 @@ extension Simulator {
         mac: MACAddress?
     ) {
         let frame = Frame.udp(
-            etherSource: fabric.ports[Int(index)].mac, etherDestination: mac ?? .zero, source: source,
+            etherSource: portRecords[Int(index)].mac, etherDestination: mac ?? .zero, source: source,
             destination: destination, sourcePort: DHCPRelayAgent.port(source.family), destinationPort: port,
             data: payload)
         answer(frame, from: index, isRouted: mac == nil)

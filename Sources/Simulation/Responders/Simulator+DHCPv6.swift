@@ -17,7 +17,7 @@ extension Simulator {
         var networks: [DHCPv6Program.Network]
         var index: Int32
         /// The client's port, or that of the relay on the bridge.
-        var port: PortRecord
+        var port: InPlace<PortRecord>
         /// Hash that identifies the client.
         var identity: UInt64
     }
@@ -30,7 +30,7 @@ extension Simulator {
 
     /// Answers a DHCPv6 request, ahead of all filters but the guard. Returns true if the frame ends here.
     mutating func answerDHCPv6(
-        _ program: DHCPv6Program, _ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket
+        _ program: DHCPv6Program, _ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         verdict.mask.include(.etherDestination)
         let isOfRelay = key.etherDestination == .multicast(for: DHCPv6Message.siteServers)
@@ -139,12 +139,13 @@ extension Simulator {
         if place == 0 {
             own = client.mac.flatMap { network.hosts[$0]?.address }
             if own == nil, client.relays == nil, client.port.mac == client.mac || client.port.macSource == .awaited {
-                own = fabric.addresses(of: client.port).map(\.address)
+                own = fabric.addresses(of: client.port.record).map(\.address)
                     .first { network.subnet.subnet.contains($0) }
             }
         }
         return LeaseClient(
-            identity: identity | 1, port: client.port, pool: network.pool, own: own, seconds: network.subnet.lease)
+            identity: identity | 1, port: client.port.record, pool: network.pool, own: own,
+            seconds: network.subnet.lease)
     }
 
     /// Chooses an address for each association. After the first one without an address the ranges aren't searched again.

@@ -23,7 +23,7 @@ extension Simulator {
     /// Time for which a declined address isn't leased, seconds.
     private static let declined: UInt32 = 600
 
-    private mutating func bridge(_ client: LeaseClient) -> Tag { fabric.bridges[Int(client.port.device)].tag }
+    private mutating func bridge(_ client: LeaseClient) -> Tag { bridgeRecords[Int(client.port.device)].tag }
 
     /// Whether a machine has leased an address.
     mutating func hasLease(_ address: IPAddress, _ client: LeaseClient) -> Bool {

@@ -17,7 +17,7 @@ extension Simulator {
 
     /// Answers a DNS query, ahead of all filters but the guard. Returns true if the frame ends here.
     mutating func answerName(
-        _ program: NameProgram, _ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket
+        _ program: NameProgram, _ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard let server = askedServer(program, port.device) else { return false }
         verdict.mask.include(.ipProtocol)
@@ -65,7 +65,7 @@ extension Simulator {
 
     /// Answers a query that came by TCP; `nil`: resolvers have to be asked.
     package mutating func answer(to question: NameQuestion) -> [UInt8]? {
-        guard let port = fabric.port(question.client.port).map({ fabric.ports[Int($0.value)] }), !port.isRouter,
+        guard let port = fabric.port(question.client.port).map({ portRecords[Int($0.value)] }), !port.isRouter,
             let program = fabric.tables.responders[port.device]?.names
         else { return question.query.answer(code: .refused, isOwn: false) }
         return reply(to: question.query, program, port.device).answer
@@ -172,10 +172,10 @@ extension Simulator {
         guard let index = fabric.tables.index(of: path) ?? fabric.tables.names.port(path) else {
             return named.isEmpty ? nil : named
         }
-        var port = fabric.ports[Int(index)]
+        var port = portRecords[Int(index)]
         // The name of a link to a router stands for the router's address.
-        if port.attachment == .peer, fabric.ports[Int(port.peer)].isRouter { port = fabric.ports[Int(port.peer)] }
-        var found = fabric.addresses(of: port).map(\.address) + named
+        if port.attachment == .peer, portRecords[Int(port.peer)].isRouter { port = portRecords[Int(port.peer)] }
+        var found = fabric.addresses(of: port.record).map(\.address) + named
         for family in [AddressFamily.ipv4, .ipv6] where !found.contains(where: { $0.family == family }) {
             if let leased = state.leasedAddress(at: port.tag, family: family) { found.append(leased) }
         }
@@ -188,11 +188,11 @@ extension Simulator {
         let tenant = fabric.bridgePaths[Int(device)].tenant
         func found(on bridge: Int32) -> String? {
             if let found = fabric.neighbor(bridge: bridge, vlan: 0, address: address) {
-                let isRouter = fabric.ports[Int(found.owner)].isRouter
+                let isRouter = portRecords[Int(found.owner)].isRouter
                 let path = fabric.portPaths[Int(isRouter ? found.port : found.owner)]
                 if path.device.tenant == tenant { return name(path) }
             }
-            let tag = fabric.bridges[Int(bridge)].tag
+            let tag = bridgeRecords[Int(bridge)].tag
             if let port = state.port(leasing: address, bridge: tag).flatMap({ fabric.port($0) }) {
                 return name(fabric.path(port))
             }

@@ -6,13 +6,13 @@ import Wire
 /// Requests that a bridge answers itself.
 extension Simulator {
     /// Answers requests to the bridge's own services, ahead of all filters but the guard. Returns true if the frame ends here.
-    mutating func respond(_ index: Int32, _ port: PortRecord, _ packet: borrowing SimulatedPacket) -> Bool {
-        guard let responders = fabric.tables.responders[port.device], fabric.bridges[Int(port.device)].isEnabled
+    mutating func respond(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket) -> Bool {
+        guard let responders = fabric.tables.responders[port.device], bridgeRecords[Int(port.device)].isEnabled
         else {
             return false
         }
         // Answers depend on the bridge's routers.
-        depend(on: fabric.bridges[Int(port.device)].stationsTag)
+        depend(on: bridgeRecords[Int(port.device)].stationsTag)
         // VLANs have no services.
         verdict.mask.include(.hasVLAN)
         guard !key.hasVLAN, port.vlan == 0 else { return false }

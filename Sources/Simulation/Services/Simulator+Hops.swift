@@ -20,7 +20,7 @@ extension Simulator {
     ///   - behind: index of the service that the packet returns from; `nil`: none yet.
     /// - Returns: whether the packet was sent to a service or dropped.
     mutating func redirectToService(
-        _ index: Int32, _ port: PortRecord, isSent: Bool, from: Int32, behind: Int? = nil,
+        _ index: Int32, _ port: InPlace<PortRecord>, isSent: Bool, from: Int32, behind: Int? = nil,
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
         guard let hops = fabric.tables.serviceChains.ofPort[index] else { return false }
@@ -81,7 +81,7 @@ extension Simulator {
             return true
         }
         // All entries are in one network, where the locations of sender and receiver show whose traffic it is.
-        let port = fabric.ports[Int(first.port)]
+        let port = portRecords[Int(first.port)]
         verdict.mask.include(.etherSource)
         verdict.mask.include(.etherDestination)
         let sender = place(of: key.etherSource, bridge: port.device, vlan: port.vlan)
@@ -111,8 +111,8 @@ extension Simulator {
     private mutating func continueAfterService(
         _ entry: HopTable.Return, isSent: Bool, _ index: Int32, _ packet: borrowing SimulatedPacket
     ) {
-        let port = fabric.ports[Int(entry.port)]
-        let bridge = fabric.bridges[Int(port.device)]
+        let port = portRecords[Int(entry.port)]
+        let bridge = bridgeRecords[Int(port.device)]
         depend(on: port.tag)
         depend(on: bridge.tag)
         portsEntered += 1
@@ -144,7 +144,7 @@ extension Simulator {
 
     /// Whether a packet that isn't redirected traffic may leave by a service's port. It must be for the service's machine itself,
     /// and can't be mistaken for redirected traffic when it returns.
-    mutating func isForService(_ index: Int32, _ port: PortRecord) -> Bool {
+    mutating func isForService(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
         if fabric.tables.serviceChains.servicePorts[index] == true { return false }
         verdict.mask.include(.hasVLAN)
         verdict.mask.include(.etherDestination)
@@ -152,7 +152,7 @@ extension Simulator {
     }
 
     /// Whether the packet is a request for an address of a machine whose MAC isn't known yet.
-    private mutating func asksForMAC(of port: PortRecord) -> Bool {
+    private mutating func asksForMAC(of port: InPlace<PortRecord>) -> Bool {
         guard port.macSource == .awaited else { return false }
         let address: IPAddress
         verdict.mask.include(.etherType)
@@ -174,10 +174,10 @@ extension Simulator {
 
     /// Whether the topology declares the packet's source MAC at another port. Behind a service, the packet would be taken for that
     /// port's traffic.
-    private mutating func isImpostor(_ port: PortRecord, _ from: Int32) -> Bool {
+    private mutating func isImpostor(_ port: InPlace<PortRecord>, _ from: Int32) -> Bool {
         guard from >= 0 else { return false }
         verdict.mask.include(.etherSource)
-        depend(on: fabric.bridges[Int(port.device)].stationsTag)
+        depend(on: bridgeRecords[Int(port.device)].stationsTag)
         let declared = fabric.station(bridge: port.device, vlan: port.vlan, mac: key.etherSource)
         return declared >= 0 && declared != from
     }
@@ -200,28 +200,29 @@ extension Simulator {
     }
 
     /// Whether a service wants such packets of a port. Later fragments match all conditions, because they have no ports.
-    private mutating func wants(_ hop: HopTable.Hop, _ index: Int32, _ port: PortRecord, isSent: Bool) -> Bool {
+    private mutating func wants(_ hop: HopTable.Hop, _ index: Int32, _ port: InPlace<PortRecord>, isSent: Bool) -> Bool
+    {
         guard isSent ? hop.hop.takesSent : hop.hop.takesGot else { return false }
         guard let program = hop.program else { return true }
         if key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 {
             verdict.mask.include(.ipFragment)
             if key.ipFragment == FragmentKind.later { return true }
         }
-        let device = fabric.bridges[Int(port.device)].tag
+        let device = bridgeRecords[Int(port.device)].tag
         return anyHolds(
             program.view, FilterContext(inPort: isSent ? index : -1, outPort: isSent ? -1 : index, device: device))
     }
 
     private mutating func isWanted(_ entry: HopTable.Return, isSent: Bool) -> Bool {
         guard let hop = fabric.tables.serviceChains.ofPort[entry.port]?[entry.place] else { return false }
-        depend(on: fabric.ports[Int(entry.port)].tag)
-        return wants(hop, entry.port, fabric.ports[Int(entry.port)], isSent: isSent)
+        depend(on: portRecords[Int(entry.port)].tag)
+        return wants(hop, entry.port, portRecords[Int(entry.port)], isSent: isSent)
     }
 
     /// Whether only this port's traffic can return by the service's port and VLAN.
     private mutating func isAlone(_ hop: HopTable.Hop, isSent: Bool) -> Bool {
         let back = isSent ? hop.far : hop.near
-        if back >= 0 { depend(on: fabric.ports[Int(back)].tag) }
+        if back >= 0 { depend(on: portRecords[Int(back)].tag) }
         return fabric.tables.serviceChains.returns[back]?[hop.hop.vlan]?.count == 1
     }
 
@@ -229,9 +230,9 @@ extension Simulator {
     /// be told from the first.
     private mutating func hasPassed(_ hop: HopTable.Hop, _ from: Int32) -> Bool {
         guard from >= 0, let hops = fabric.tables.serviceChains.ofPort[from] else { return false }
-        depend(on: fabric.ports[Int(from)].tag)
+        depend(on: portRecords[Int(from)].tag)
         for other in hops where other.hop.isSameService(as: hop.hop) {
-            if wants(other, from, fabric.ports[Int(from)], isSent: true), isUp(hop) { return true }
+            if wants(other, from, portRecords[Int(from)], isSent: true), isUp(hop) { return true }
         }
         return false
     }
@@ -243,7 +244,7 @@ extension Simulator {
     /// Whether a port of a service or segment exists, and what is behind it works.
     mutating func isUsable(_ index: Int32) -> Bool {
         guard index >= 0 else { return false }
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         depend(on: port.tag)
         guard port.isEnabled else { return false }
         depend(on: .service(at: port.tag))
@@ -260,7 +261,7 @@ extension Simulator {
         // The service couldn't tell a packet's own tag from its own.
         verdict.mask.include(.hasVLAN)
         guard !key.hasVLAN else { return drop(.serviceTag, at: index) }
-        if isSent { learnAhead(index, fabric.ports[Int(index)]) }
+        if isSent { learnAhead(index, portRecords[Int(index)]) }
         if hop.hop.vlan != 0 { setTag(hop.hop.vlan) }
         if isTracing {
             let tag = hop.hop.vlan == 0 ? "" : " with VLAN \(hop.hop.vlan)"
@@ -268,7 +269,7 @@ extension Simulator {
             let back = fabric.portPaths[Int(hop.entry(isSent: !isSent))]
             verdict.detours.append(Verdict.Detour(back: back, header: headerNow()))
         }
-        let port = fabric.ports[Int(entry)]
+        let port = portRecords[Int(entry)]
         if !fabric.tables.mirrors.isEmpty { mirrorDeparture(entry, from: index, port, isDetour: true) }
         if port.attachment == .local {
             if isTracing { note("out", Int(entry), "here") }
@@ -279,14 +280,14 @@ extension Simulator {
 
     /// Whether a station is at a port, declared or learned.
     private mutating func isStation(_ mac: MACAddress, at index: Int32) -> Bool {
-        let port = fabric.ports[Int(index)]
+        let port = portRecords[Int(index)]
         depend(on: port.tag)
         return place(of: mac, bridge: port.device, vlan: port.vlan) == index
     }
 
     /// The port of a station, declared or learned; -1: unknown.
     private mutating func place(of mac: MACAddress, bridge device: Int32, vlan: UInt16) -> Int32 {
-        let bridge = fabric.bridges[Int(device)]
+        let bridge = bridgeRecords[Int(device)]
         depend(on: bridge.stationsTag)
         let declared = fabric.station(bridge: device, vlan: vlan, mac: mac)
         if declared >= 0 { return declared }

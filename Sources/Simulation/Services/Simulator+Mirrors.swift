@@ -36,7 +36,7 @@ extension Simulator {
     /// Copies a packet that enters a device by a port.
     ///
     /// - Parameter isDetour: whether the packet is on its way through a service. Flow records don't count it there.
-    mutating func mirrorArrival(_ index: Int32, _ port: PortRecord, isDetour: Bool = false) {
+    mutating func mirrorArrival(_ index: Int32, _ port: InPlace<PortRecord>, isDetour: Bool = false) {
         if let list = fabric.tables.mirrors.inward[index] {
             mirror(list, index, at: index, device: port, isDetour: isDetour)
         }
@@ -46,7 +46,7 @@ extension Simulator {
     }
 
     /// Notes which mirrors saw the packet before it went through a service, so that none records it twice.
-    mutating func noteRecorded(_ index: Int32, _ port: PortRecord) {
+    mutating func noteRecorded(_ index: Int32, _ port: InPlace<PortRecord>) {
         if fabric.tables.mirrors.isEmpty { return }
         recorded = (fabric.tables.mirrors.inward[index] ?? []) + (fabric.tables.mirrors.ofBridge[port.device] ?? [])
     }
@@ -54,16 +54,16 @@ extension Simulator {
     /// Copies a packet that leaves a device by a port.
     ///
     /// - Parameter isDetour: see ``mirrorArrival(_:_:isDetour:)``.
-    mutating func mirrorDeparture(_ index: Int32, from: Int32, _ port: PortRecord, isDetour: Bool = false) {
+    mutating func mirrorDeparture(_ index: Int32, from: Int32, _ port: InPlace<PortRecord>, isDetour: Bool = false) {
         if let list = fabric.tables.mirrors.outward[index] {
             mirror(list, from, at: index, device: port, isDetour: isDetour)
         }
     }
 
     private mutating func mirror(
-        _ list: [Int32], _ inPort: Int32, at index: Int32, device port: PortRecord, isDetour: Bool
+        _ list: [Int32], _ inPort: Int32, at index: Int32, device port: InPlace<PortRecord>, isDetour: Bool
     ) {
-        let device = port.isRouter ? fabric.routers[Int(port.device)].tag : fabric.bridges[Int(port.device)].tag
+        let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
         for place in list where verdict.copies.count < Simulator.mostCopies {
             let entry = fabric.tables.mirrors.entries[Int(place)]
             depend(on: entry.tag)
@@ -98,7 +98,7 @@ extension Simulator {
     /// Destination of a mirror's copies; `nil` while its target can't be reached, so that the mirror costs nothing.
     private mutating func destination(of entry: MirrorTable.Entry) -> MirrorCopy.Destination? {
         if entry.target < 0 { return .outside(entry.mirror.target) }
-        let port = fabric.ports[Int(entry.target)]
+        let port = portRecords[Int(entry.target)]
         depend(on: port.tag)
         // A copy that leaves by a service's port would return as a port's traffic.
         guard port.isEnabled, !port.isServicePort else { return nil }
@@ -109,7 +109,7 @@ extension Simulator {
     }
 
     /// Whether packets to a machine's port reach its interface, as far as is known.
-    mutating func isReached(_ port: PortRecord) -> Bool {
+    mutating func isReached(_ port: InPlace<PortRecord>) -> Bool {
         switch port.attachment {
         case .none, .peer: return false
         case .local: return true

@@ -24,7 +24,8 @@ extension Simulator {
 
     /// Learns memberships from a multicast frame, and returns where the frame goes.
     mutating func groupReach(
-        _ bridge: BridgeRecord, _ device: Int32, _ vlan: UInt16, at index: Int32, _ packet: borrowing SimulatedPacket
+        _ bridge: InPlace<BridgeRecord>, _ device: Int32, _ vlan: UInt16, at index: Int32,
+        _ packet: borrowing SimulatedPacket
     ) -> GroupReach {
         let isV4 = key.etherType == EtherType.ipv4
         guard isV4 || key.etherType == EtherType.ipv6, key.etherDestination != .broadcast, isBare(bridge) else {
@@ -52,7 +53,7 @@ extension Simulator {
 
     /// Ports whose machines joined a group, and those with multicast routers.
     private mutating func listeners(
-        _ group: IPAddress, _ bridge: BridgeRecord, _ device: Int32, _ vlan: UInt16
+        _ group: IPAddress, _ bridge: InPlace<BridgeRecord>, _ device: Int32, _ vlan: UInt16
     ) -> GroupReach {
         let members = state.members(of: group, vlan: vlan, bridge: bridge.tag)
         depend(on: .group(group, vlan: vlan, bridge: bridge.tag))
@@ -67,8 +68,8 @@ extension Simulator {
                 verdict.mask.includeSource(prefix: group.family.width)
                 guard member.source == key.ipSource else { continue }
             }
-            if let port = fabric.port(member.port), fabric.ports[Int(port.value)].device == device,
-                !fabric.ports[Int(port.value)].isRouter
+            if let port = fabric.port(member.port), portRecords[Int(port.value)].device == device,
+                !portRecords[Int(port.value)].isRouter
             {
                 wanted.insert(port.value)
             }
@@ -84,18 +85,21 @@ extension Simulator {
         fabric.tables.responders[device]?.multicast?.floodsUnknown ?? false
     }
 
-    private mutating func routerPorts(_ family: AddressFamily, _ vlan: UInt16, _ bridge: BridgeRecord) -> [Int32] {
+    private mutating func routerPorts(_ family: AddressFamily, _ vlan: UInt16, _ bridge: InPlace<BridgeRecord>)
+        -> [Int32]
+    {
         let none = IPAddress(high: 0, low: 0, family: family)
         depend(on: .group(none, vlan: vlan, bridge: bridge.tag))
         return state.members(of: none, vlan: vlan, bridge: bridge.tag).compactMap { fabric.port($0.port)?.value }
-            .filter { fabric.bridges[Int(fabric.ports[Int($0)].device)].tag == bridge.tag }
-            .filter { !fabric.ports[Int($0)].isRouter }
+            .filter { bridgeRecords[Int(portRecords[Int($0)].device)].tag == bridge.tag }
+            .filter { !portRecords[Int($0)].isRouter }
     }
 
     /// Learns from an IGMP or MLD message, and returns where it goes. Queries go to all ports. Reports go to routers only, because
     /// machines suppress their own report when they receive another one's.
     private mutating func controlReach(
-        _ bridge: BridgeRecord, _ device: Int32, _ vlan: UInt16, at index: Int32, _ packet: borrowing SimulatedPacket
+        _ bridge: InPlace<BridgeRecord>, _ device: Int32, _ vlan: UInt16, at index: Int32,
+        _ packet: borrowing SimulatedPacket
     ) -> GroupReach {
         verdict.isCacheable = false
         let family: AddressFamily = key.etherType == EtherType.ipv4 ? .ipv4 : .ipv6
@@ -138,17 +142,19 @@ extension Simulator {
     }
 
     private mutating func learnRouter(
-        _ family: AddressFamily, _ vlan: UInt16, _ bridge: BridgeRecord, _ index: Int32
+        _ family: AddressFamily, _ vlan: UInt16, _ bridge: InPlace<BridgeRecord>, _ index: Int32
     ) {
-        let tag = fabric.ports[Int(index)].tag
+        let tag = portRecords[Int(index)].tag
         let router = GroupMember(group: nil, family, vlan: vlan, bridge: bridge.tag, port: tag)
         verdict.learned.append(.member(router, seconds: GroupTimes.router))
         if isTracing { note("igmp", Int(index), "a multicast router is here") }
     }
 
     /// Learns that a machine joined or left a group.
-    private mutating func learn(_ record: GroupMessage.Record, _ vlan: UInt16, _ bridge: BridgeRecord, _ index: Int32) {
-        let port = fabric.ports[Int(index)]
+    private mutating func learn(
+        _ record: GroupMessage.Record, _ vlan: UInt16, _ bridge: InPlace<BridgeRecord>, _ index: Int32
+    ) {
+        let port = portRecords[Int(index)]
         func member(_ source: IPAddress?) -> GroupMember {
             GroupMember(
                 group: record.group, source: source, record.group.family, vlan: vlan, bridge: bridge.tag, port: port.tag
@@ -182,7 +188,7 @@ extension Simulator {
         if isLeft, let services = fabric.tables.responders[port.device], services.multicast?.asks == true,
             let querier = services.querier
         {
-            let query = querier.query(record.group.family, group: record.group, vlan: vlan, at: port, after: 0)
+            let query = querier.query(record.group.family, group: record.group, vlan: vlan, at: port.record, after: 0)
             answer(withTag(query, vlan: vlan, port: index), from: index, isFromBridge: true)
         }
     }

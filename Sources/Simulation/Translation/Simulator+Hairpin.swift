@@ -21,16 +21,16 @@ extension Simulator {
     mutating func bringAnswer(
         to routers: [Int32], _ index: Int32, _ vlan: UInt16, _ bridge: Int32, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6, isPlain(fabric.bridges[Int(bridge)])
+        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6, isPlain(bridgeRecords[Int(bridge)])
         else { return true }
         for link in routers {
-            let own = fabric.ports[Int(link)]
-            let router = fabric.routers[Int(own.device)]
+            let own = portRecords[Int(link)]
+            let router = routerRecords[Int(own.device)]
             depend(on: router.tag)
             guard own.attachment == .peer, own.peer != index, key.etherDestination != own.mac,
                 router.translation >= 0, let view = fabric.tables.policy.translations[Int(router.translation)]
             else { continue }
-            let near = fabric.ports[Int(own.peer)]
+            let near = portRecords[Int(own.peer)]
             guard near.device == bridge, !near.isRouter, near.vlan == vlan else { continue }
             let place = FilterContext(inPort: link, outPort: link, device: router.tag)
             translating = TranslationProgress(view: router.translation)
@@ -52,7 +52,7 @@ extension Simulator {
     }
 
     /// Whether the frame is untagged or has a priority tag only, as routers accept.
-    private mutating func isPlain(_ bridge: BridgeRecord) -> Bool {
+    private mutating func isPlain(_ bridge: InPlace<BridgeRecord>) -> Bool {
         if bridge.isVLANAware || !key.hasVLAN { return isBare(bridge) }
         verdict.mask.include(.vlan)
         verdict.mask.include(.innerVLANTPID)
@@ -110,9 +110,9 @@ extension Simulator {
         guard view.pointee.isTarget(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
             bringsAnswers(place, tuple, toward: next)
         else { return nil }
-        let near = fabric.ports[Int(fabric.ports[Int(place.outPort)].peer)]
+        let near = portRecords[Int(portRecords[Int(place.outPort)].peer)]
         let others = (fabric.tables.hairpins[near.device] ?? []).map {
-            fabric.routers[Int(fabric.ports[Int($0)].device)].tag
+            routerRecords[Int(portRecords[Int($0)].device)].tag
         }
         .filter { $0 != place.device }
         let start = original.directedHash(0x4a19_0000_0031) ^ tuple.directedHash(0x4a19_0000_0033)
@@ -132,14 +132,14 @@ extension Simulator {
     private mutating func bringsAnswers(_ place: FilterContext, _ tuple: ConnectionTuple, toward next: IPAddress)
         -> Bool
     {
-        let own = fabric.ports[Int(place.outPort)]
+        let own = portRecords[Int(place.outPort)]
         guard place.inPort == place.outPort, own.attachment == .peer, next == tuple.destination, next != tuple.source
         else { return false }
-        let near = fabric.ports[Int(own.peer)]
+        let near = portRecords[Int(own.peer)]
         guard !near.isRouter, fabric.tables.hairpins[near.device]?.contains(place.outPort) == true,
             fabric.tables.linksOfBridge[near.device] == nil
         else { return false }
-        let networks = fabric.addresses(of: own)
+        let networks = fabric.addresses(of: own.record)
         guard networks.contains(where: { $0.network.contains(tuple.source) && $0.network.contains(next) }) else {
             return false
         }
@@ -150,7 +150,9 @@ extension Simulator {
     }
 
     /// Port of a bridge behind which a router's neighbor is; -1: unknown.
-    private mutating func whereabouts(_ address: IPAddress, _ own: PortRecord, _ near: PortRecord) -> Int32 {
+    private mutating func whereabouts(_ address: IPAddress, _ own: InPlace<PortRecord>, _ near: InPlace<PortRecord>)
+        -> Int32
+    {
         var mac: MACAddress?
         if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address) {
             guard let known = declared.mac else { return declared.port }
@@ -161,7 +163,7 @@ extension Simulator {
         guard let mac else { return -1 }
         let declared = fabric.station(bridge: near.device, vlan: near.vlan, mac: mac)
         if declared >= 0 { return declared }
-        let bridge = fabric.bridges[Int(near.device)].tag
+        let bridge = bridgeRecords[Int(near.device)].tag
         return state.port(of: mac, vlan: near.vlan, bridge: bridge).flatMap { fabric.port($0) }?.value ?? -1
     }
 }

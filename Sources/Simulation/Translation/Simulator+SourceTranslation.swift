@@ -43,7 +43,7 @@ extension Simulator {
             }
         }
         // Health checks have the router's own address in the member's network, so members need no route to the checker.
-        let isCheck = fabric.ports[Int(place.inPort)].isMonitor
+        let isCheck = portRecords[Int(place.inPort)].isMonitor
         let target: TargetRecord?
         if isCheck {
             target = nil
@@ -79,7 +79,7 @@ extension Simulator {
         } else if let target {
             request = sourceRequest(target, tuple, place, toward: next)
             if request == nil { return refuse(.notTranslatable, place) }
-        } else if place.inPort == place.outPort && !translating.isDirect || fabric.ports[Int(place.inPort)].isMonitor {
+        } else if place.inPort == place.outPort && !translating.isDirect || portRecords[Int(place.inPort)].isMonitor {
             // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
             if let port = neighborPort(view, place, tuple, of: original, toward: next) {
                 return propose(
@@ -118,8 +118,8 @@ extension Simulator {
     private mutating func masquerade(
         _ tuple: ConnectionTuple, _ ports: PortRange, _ place: FilterContext, toward next: IPAddress
     ) -> SourceRequest? {
-        let port = fabric.ports[Int(place.outPort)]
-        let own = fabric.addresses(of: port)
+        let port = portRecords[Int(place.outPort)]
+        let own = fabric.addresses(of: port.record)
         guard
             let address = own.first(where: { $0.network.contains(next) })
                 ?? own.first(where: { $0.address.family == tuple.source.family })

@@ -115,7 +115,7 @@ extension Simulator {
     /// Makes a client that may be waiting for data reveal its sequence number, without which it accepts no reset. A segment outside
     /// its window makes it answer with that number (RFC 9293 section 3.10.7.4).
     private mutating func probeClient(at port: Int32) {
-        let own = fabric.ports[Int(port)]
+        let own = portRecords[Int(port)]
         answer(
             Frame.tcp(
                 etherSource: own.mac, etherDestination: key.etherSource, source: key.ipDestination,

@@ -56,7 +56,7 @@ extension Simulator {
     }
 
     mutating func noteTranslation(_ text: String, _ place: FilterContext) {
-        note("nat", router: fabric.ports[Int(place.inPort)].device, text)
+        note("nat", router: portRecords[Int(place.inPort)].device, text)
     }
 
     mutating func name(_ address: IPAddress, _ port: UInt16?) -> String {
