@@ -42,11 +42,10 @@ static inline int cossl_use_version(SSL_CTX *context, int oldest)
     return SSL_CTX_set_min_proto_version(context, oldest);
 }
 static inline void cossl_use_no_tickets(SSL_CTX *context) { SSL_CTX_set_options(context, SSL_OP_NO_TICKET); }
-// Buffers of a session that is idle go back to the allocator: thousands of connections may be open.
-static inline void cossl_release_buffers(SSL_CTX *context)
+// Sessions keep their buffers: allocating 16 KB for each record costs more than encrypting a short one.
+static inline void cossl_allow_partial_writes(SSL_CTX *context)
 {
-    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
-                              SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 }
 static inline int cossl_set_server_name(SSL *session, const char *name)
 {

@@ -25,10 +25,11 @@ extension FabricTables {
 
         // Declared stations are removed and added again: those at changed ports, and those of all bridges that links join to
         // theirs.
-        var joined: Set<DevicePath> = []
-        for path in touched {
+        var (joined, seen) = (Set<DevicePath>(), Set<DevicePath>())
+        for path in touched where !seen.contains(path.device) {
             for port in [previous.topology.ports[path], topology.ports[path]] {
                 guard let port, port.kind == .bridge, !joined.contains(port.path.device) else { continue }
+                seen.insert(path.device)
                 let near = linkedBridges.bridges(near: port)
                 if near.count > 1 { joined.formUnion(near) }
             }

@@ -87,12 +87,12 @@ package struct FabricTables: Sendable {
         policy.updateSecurity(topology, Set(topology.securityGroups.keys))
         for path in topology.bridges.keys.sorted() { placeBridge(path) }
         for path in topology.routers.keys.sorted() { placeRouter(path) }
-        let paths = (Array(topology.ports.keys) + topology.ports.uplinks.map(\.daemon)).sorted()
-        indexOfTag.reserve(paths.count)
-        portOfKey.reserve(paths.count)
-        ports.reserveCapacity(paths.count)
-        for path in paths {
-            guard let port = topology.ports[path] else { continue }
+        let all = topology.ports.sortedWithDaemons
+        indexOfTag.reserve(all.count)
+        portOfKey.reserve(all.count)
+        ports.reserveCapacity(all.count)
+        for port in all {
+            let path = port.path
             let index = placePort(path)
             if port.kind == .router {
                 if let device = indexOfRouter[path.device] { portsOfRouter[Int(device)].append(index) }
@@ -105,14 +105,12 @@ package struct FabricTables: Sendable {
         }
         if !topology.mirrors.isEmpty { mirrors = MirrorTable(topology, self, after: nil) }
         if !topology.ports.served.isEmpty { serviceChains = HopTable(topology, self, after: nil) }
-        for index in ports.indices {
-            if let port = topology.ports[portPaths[index]] { fillPort(Int32(index), port, topology) }
-        }
+        for index in ports.indices { fillPort(Int32(index), all[index], topology) }
         for index in bridges.indices {
             if let bridge = topology.bridges[bridgePaths[index]] { fillBridge(Int32(index), bridge) }
         }
-        stations.reserve(paths.count)
-        neighbors.reserve(paths.count)
+        stations.reserve(all.count)
+        neighbors.reserve(all.count)
         for index in routers.indices {
             if let router = topology.routers[routerPaths[index]] { fillRouter(Int32(index), router, topology) }
         }

@@ -5,7 +5,7 @@ import Wire
 /// Tags of the parts of a topology.
 extension Tag {
     /// A port: its state, attachment, addresses and VLAN handling.
-    public static func port(_ path: PortPath) -> Tag { Tag(bits: stableHash("port \(path)")) }
+    public static func port(_ path: PortPath) -> Tag { Tag(bits: path.hashOfName(after: "port ")) }
     /// A bridge's own record.
     public static func bridge(_ path: DevicePath) -> Tag { Tag(bits: stableHash("bridge \(path)")) }
     /// A router's own record.

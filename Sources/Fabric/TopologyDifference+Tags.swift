@@ -41,9 +41,12 @@ extension TopologyDifference {
         // Replies of pool members are recognized by address, and datagrams leave a member that is set down.
         for path in routersOfPools(old, new) { tags.insert(.router(path)) }
         for path in hairpinBridges(old, new) { tags.insert(.stations(bridge: .bridge(path))) }
+        var seen: Set<DevicePath> = []
         for path in ports {
             tags.insert(.port(path))
-            for port in [old.ports[path], new.ports[path]].compactMap(\.self) {
+            for case let port? in [old.ports[path], new.ports[path]] {
+                // All ports of a bridge are near the same bridges.
+                if port.kind == .bridge, !seen.insert(path.device).inserted { continue }
                 if port.kind == .router {
                     for address in port.addresses {
                         Self.insertRouteTag(address.network, router: .router(path.device), &tags)

@@ -9,10 +9,20 @@ extension Form {
     }
 
     package static func list<E>(_ form: Form<E>) -> Form where T == [E] {
-        Form(
-            "list: \(form.syntax)", .array(form.schema), keys: form.keys,
-            read: { value, scope in value.items.compactMap { form.read($0, scope) } },
-            write: { list, style in .array(list.map { form.write($0, style) }) })
+        // Loops, because `map` would run unspecialized.
+        let (read, write) = (form.read, form.write)
+        return Form("list: \(form.syntax)", .array(form.schema), keys: form.keys) { value, scope in
+            var list: [E] = []
+            let items = value.items
+            list.reserveCapacity(items.count)
+            for item in items { if let element = read(item, scope) { list.append(element) } }
+            return list
+        } write: { list, style in
+            var items: [Value] = []
+            items.reserveCapacity(list.count)
+            for index in 0..<list.count { items.append(write(list[index], style)) }
+            return .array(items)
+        }
     }
 
     /// A list without order or repetitions. It is written sorted.

@@ -65,11 +65,14 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
 
     /// One of two or more words.
     package static func words(_ words: [(String, T)]) -> Form where T: Equatable {
-        let names = words.map { $0.0 }
+        let (names, values) = (words.map { $0.0 }, words.map { $0.1 })
         return text(
             names.dropLast().joined(separator: ", ") + " or \(names.last ?? "")", .string(values: names),
-            parse: { text in words.first { $0.0 == text }?.1 },
-            write: { value in words.first { $0.1 == value }?.0 ?? "" })
+            parse: { text in names.firstIndex(of: text).map { values[$0] } },
+            write: { value in
+                for index in names.indices where values[index] == value { return names[index] }
+                return ""
+            })
     }
 
     /// The same form for another type.

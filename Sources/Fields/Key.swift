@@ -22,10 +22,11 @@ package struct Key: Sendable {
     /// The default in words.
     package var usual: String
     /// Whether only operators see this field, or one inside it.
-    var hasSecrets: Bool
+    package var hasSecrets: Bool
     /// The text that others see in place of this secret.
     var placeholder: String?
-    package var dialects = Dialect.allCases
+    /// `nil`: both dialects have the field.
+    var onlyDialect: Dialect?
     package var requiredIn: [Dialect] = []
     /// Whether manifests have the inner keys in place of this one.
     package var isInline = false
@@ -37,6 +38,7 @@ package struct Key: Sendable {
     /// Whether `apply` refuses the key without a value if that would remove items.
     package var keepsItems = false
 
+    package func exists(in dialect: Dialect) -> Bool { onlyDialect == nil || onlyDialect == dialect }
     package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }
 
     /// The name of a secret that a value of this field has only the placeholder of.
@@ -52,7 +54,7 @@ package struct Key: Sendable {
 extension [Key] {
     /// The keys that a record has in a dialect.
     package func written(in dialect: Dialect) -> [Key] {
-        filter { $0.dialects.contains(dialect) }.flatMap { $0.isInline && dialect == .manifest ? $0.inner : [$0] }
+        filter { $0.exists(in: dialect) }.flatMap { $0.isInline && dialect == .manifest ? $0.inner : [$0] }
     }
 
     package var properties: [Schema.Property] {

@@ -2,14 +2,21 @@
 
 /// Whether a text can name a tenant, device, port or host: 1 to 63 letters, digits, `-`, `_` or `.`, beginning with a
 /// letter or digit. Such names pass through paths, labels and file names without quoting.
-@_specialize(where Text == String) @_specialize(where Text == Substring)
-package func isValidName<Text: StringProtocol>(_ text: Text) -> Bool {
-    let bytes = text.utf8
-    guard (1...63).contains(bytes.count), let first = bytes.first, isAlphanumeric(first) else { return false }
-    return bytes.allSatisfy {
-        isAlphanumeric($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".")
+package func isValidName(_ text: String) -> Bool {
+    // A variable: its bytes are read in place, a constant's one by one.
+    var text = text
+    return text.withUTF8 { bytes in
+        guard (1...63).contains(bytes.count), isAlphanumeric(bytes[0]) else { return false }
+        for byte in bytes where !isAlphanumeric(byte) {
+            guard byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: ".") else {
+                return false
+            }
+        }
+        return true
     }
 }
+
+package func isValidName(_ text: some StringProtocol) -> Bool { isValidName(String(text)) }
 
 /// The remedy for a text that isn't a valid name.
 package let nameRule = "use up to 63 of a-z, A-Z, 0-9, -, _ and ., beginning with a letter or digit"

@@ -11,6 +11,8 @@ package protocol Record: Sendable, Equatable {
     static var spelling: Spelling { get }
     /// Words that tell the record from others of its list in messages, if it has no `id`.
     var caption: String? { get }
+    /// A quick test. If true, all fields that are ``RecordField/rare`` have their defaults, and aren't written.
+    var isPlain: Bool { get }
     /// Combines fields that depend on each other, after all were read from `given` without a mistake.
     /// Read values of `given` by their forms: the text may have another spelling.
     mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake)
@@ -19,6 +21,7 @@ package protocol Record: Sendable, Equatable {
 extension Record {
     package static var spelling: Spelling { Spelling() }
     package var caption: String? { nil }
+    package var isPlain: Bool { false }
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {}
 
     /// Reads the fields that a value has. Returns `false` after reporting mistakes.
@@ -31,23 +34,20 @@ extension Record {
         let (reading, before) = (scope.reading, scope.reading.mistakes.count)
         let dialect = reading.dialect
         let given = dialect == .manifest ? Self.spelling.expand(value) : value
-        var own: [Field] = []
-        own.reserveCapacity(fields.count)
-        for field in fields where field.key.dialects.contains(dialect) && (dialect == .api || field.applies(self)) {
-            own.append(field)
+        let own = dialect == .api ? fields : fields.filter { $0.applies(self) }
+        func isKnown(_ name: String) -> Bool {
+            for field in own where field.key.name(in: dialect) == name {
+                if field.key.exists(in: dialect), !field.key.isInline { return true }
+            }
+            return others.contains(name)
         }
         // Listing all known keys would cost more than reading the record.
-        if !given.isObject && !given.isNull
-            || !given.members.allSatisfy({ member in
-                own.contains { $0.key.name(in: dialect) == member.key && !$0.key.isInline }
-                    || others.contains(member.key)
-            })
-        {
+        if !given.isObject && !given.isNull || !given.members.allSatisfy({ isKnown($0.key) }) {
             let known = own.map { $0.key }.written(in: dialect).map { $0.name(in: dialect) }
             _ = reading.members(given, scope.object, known: known + others)
         }
         guard given.isObject || given.isNull else { return false }
-        for field in own { field.read(given, into: &self, scope) }
+        for field in own where field.key.exists(in: dialect) { field.read(given, into: &self, scope) }
         guard reading.mistakes.count == before else { return false }
         do { try finish(given, scope) } catch { scope.report(error, in: given) }
         return reading.mistakes.count == before
@@ -55,9 +55,11 @@ extension Record {
 
     /// The record as manifests or the API have it.
     package func value(_ style: Style, _ spelling: Spelling = Self.spelling, fields: [Field] = Self.fields) -> Value {
-        let dialect = style.dialect
+        let (dialect, isPlain) = (style.dialect, isPlain)
         var members: [Value.Member] = []
-        for field in fields where field.key.dialects.contains(dialect) && field.isWritten(self, dialect) {
+        members.reserveCapacity(min(fields.count, 10))
+        for field in fields where field.key.exists(in: dialect) && !(isPlain && field.isRare) {
+            guard field.isWritten(self, dialect) else { continue }
             let value = field.write(self, style)
             if dialect == .manifest, field.key.name == spelling.body { return value }
             if dialect == .manifest, field.key.isInline {
@@ -71,7 +73,7 @@ extension Record {
 
     /// Restores the secrets that were hidden from the author of this record.
     package mutating func keepSecrets(of old: Self) {
-        for field in Self.fields { field.keepSecrets(of: old, in: &self) }
+        for field in Self.fields where field.key.hasSecrets { field.keepSecrets(of: old, in: &self) }
     }
 
     /// The name of a secret that the record has only the placeholder of.
@@ -90,14 +92,14 @@ extension Record {
     }
 
     private static var plannedFields: [Field] {
-        fields.filter { $0.key.dialects.contains(.manifest) }
+        fields.filter { $0.key.exists(in: .manifest) }
     }
 
     /// The settings of a new record, in words.
     package var summary: [String] {
         var words: [String] = []
         for field in Self.fields
-        where field.isSummarized && field.key.dialects.contains(.manifest) && field.isSetOrWritten(self) {
+        where field.isSummarized && field.key.exists(in: .manifest) && field.isSetOrWritten(self) {
             for line in field.lines(self) where !line.text.isEmpty { words.append(line.label + " " + line.text) }
         }
         return words

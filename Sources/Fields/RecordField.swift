@@ -9,14 +9,16 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     /// A line of a plan: a label, and a value in words.
     package typealias Line = (label: String, text: String)
 
-    package private(set) var key: Key
+    @exclusivity(unchecked) package private(set) var key: Key
+    /// Whether the field has its default in every record that ``Record/isPlain``.
+    @exclusivity(unchecked) package private(set) var isRare = false
     /// Whether the value differs from the default.
-    package private(set) var isSet: (Root) -> Bool
-    package private(set) var write: (Root, Style) -> Value
+    @exclusivity(unchecked) package private(set) var isSet: (Root) -> Bool
+    @exclusivity(unchecked) package private(set) var write: (Root, Style) -> Value
     /// The field in plans: `diff` shows the lines that differ.
     package private(set) var lines: (Root) -> [Line]
     /// `nil`: the field is written if it is set.
-    private var writing: ((Root, Dialect) -> Bool)?
+    @exclusivity(unchecked) private var writing: ((Root, Dialect) -> Bool)?
     package private(set) var applies: (Root) -> Bool = { _ in true }
     private(set) var isSummarized = true
     /// The items of a long list in words, if plans show them one by one.
@@ -98,7 +100,7 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
 
     /// Keeps the old value if the new one is the old one with its secrets hidden.
     func keepSecrets(of old: Root, in root: inout Root) {
-        if key.hasSecrets, isSet(old), write(root, .api) == write(old, Style(.api, hidesSecrets: true)) {
+        if isSet(old), write(root, .api) == write(old, Style(.api, hidesSecrets: true)) {
             copy(&root, old)
         }
     }
@@ -126,6 +128,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func unset(if isUnset: @escaping (Root) -> Bool) -> Self {
         with { $0.isSet = { [isSet] in isUnset($0) ? false : isSet($0) } }
     }
+    /// See ``isRare``. It only saves time.
+    package var rare: Self { with { $0.isRare = true }.unset { $0.isPlain } }
     /// See ``Key/keepsItems``.
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.
@@ -137,7 +141,7 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
 
     // MARK: - Spelling
 
-    package func only(in dialect: Dialect) -> Self { with { $0.key.dialects = [dialect] } }
+    package func only(in dialect: Dialect) -> Self { with { $0.key.onlyDialect = dialect } }
     package func inAPI(_ name: String) -> Self { with { $0.key.apiName = name } }
     /// See ``Key/isInline``.
     package func inline() -> Self { with { $0.key.isInline = true } }

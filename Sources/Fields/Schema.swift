@@ -94,8 +94,9 @@ package indirect enum Schema: Sendable {
             }
             return nil
         case (.array(let element), .array(let list)):
-            for (index, item) in list.enumerated() {
-                if let found = element.problem(item, at: "\(place)[\(index)]") { return found }
+            // Only a wrong item needs its place in words.
+            for index in list.indices where element.problem(list[index]) != nil {
+                return element.problem(list[index], at: "\(place)[\(index)]")
             }
             return nil
         case (.map(let kind), .object(let members)):
@@ -104,17 +105,18 @@ package indirect enum Schema: Sendable {
             }
             return nil
         case (.object(let properties), .object(let members)), (.named(_, let properties), .object(let members)):
-            for name in members.map(\.key) where !properties.contains(where: { $0.name == name }) {
+            for member in members where !properties.indices.contains(where: { properties[$0].name == member.key }) {
                 let known = properties.map(\.name).joined(separator: ", ")
-                return "\(place.isEmpty ? "" : "\(place): ")\"\(name)\" is not known here; there are \(known)"
+                return "\(place.isEmpty ? "" : "\(place): ")\"\(member.key)\" is not known here; there are \(known)"
             }
-            for property in properties {
-                var path: String { place.isEmpty ? property.name : "\(place).\(property.name)" }
-                guard let member = value[property.name] else {
-                    if property.isRequired { return "\(path) is missing" }
+            for index in properties.indices {
+                let name = properties[index].name
+                var path: String { place.isEmpty ? name : "\(place).\(name)" }
+                guard let member = value[name] else {
+                    if properties[index].isRequired { return "\(path) is missing" }
                     continue
                 }
-                if let found = property.schema.problem(member, at: path) { return found }
+                if let found = properties[index].schema.problem(member, at: path) { return found }
             }
             return nil
         default: return "\(here) is not \(word)"

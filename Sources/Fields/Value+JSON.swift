@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 extension Value {
     /// Parses JSON (RFC 8259). Unlike Foundation's decoder it refuses a key that comes twice; like it, it allows a last comma.
@@ -20,8 +21,9 @@ extension Value {
         func put(_ character: Unicode.Scalar) { out.append(UInt8(ascii: character)) }
         func quote(_ text: String) {
             if needsEscapes(text) { return out += inQuotes(text).utf8 }
+            var text = text
             put("\"")
-            out += text.utf8
+            text.withUTF8 { out += $0 }
             put("\"")
         }
         switch content {
@@ -35,8 +37,10 @@ extension Value {
             put("]")
         case .object(let members):
             put("{")
-            for (count, index) in members.indices.sorted(by: { members[$0].key < members[$1].key }).enumerated() {
-                if count > 0 { put(",") }
+            var order = Array(members.indices)
+            order.sort { members[$0].key < members[$1].key }
+            for index in order {
+                if index != order[0] { put(",") }
                 quote(members[index].key)
                 put(":")
                 members[index].value.writeJSON(&out)
@@ -102,8 +106,8 @@ private struct JSONParser {
             guard take(",") || peek() == "}" else { throw expected("a comma or }") }
         }
         members.sort { $0.key < $1.key }
-        for (a, b) in zip(members, members.dropFirst()) where a.key == b.key {
-            throw JSONError(description: "the key \"\(a.key)\" is there twice")
+        for index in members.indices.dropFirst() where members[index].key == members[index - 1].key {
+            throw JSONError(description: "the key \"\(members[index].key)\" is there twice")
         }
         return Value(.object(members))
     }
@@ -129,8 +133,8 @@ private struct JSONParser {
             while at < bytes.count, bytes[at] >= 32, bytes[at] != UInt8(ascii: "\""), bytes[at] != UInt8(ascii: "\\") {
                 at += 1
             }
-            guard let run = String(validating: bytes[start..<at], as: UTF8.self) else { throw expected("UTF-8") }
-            text += run
+            guard let run = String(utf8: bytes, start..<at) else { throw expected("UTF-8") }
+            if text.isEmpty { text = run } else { text += run }
             guard at < bytes.count, bytes[at] >= 32 else { throw expected("a closing quote") }
             if take("\"") { return text }
             // A character beyond U+FFFF takes two escapes.

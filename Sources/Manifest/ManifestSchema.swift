@@ -44,7 +44,7 @@ package enum ManifestSchema {
     private static func field(_ key: Key) -> Value {
         var schema: Value = key.inner.written(in: .manifest).isEmpty ? [:] : oneOrMore(record(key.inner))
         // Records whose required key is only in the API stand under that key here.
-        if key.inner.contains(where: { $0.dialects == [.api] && !$0.requiredIn.isEmpty }) {
+        if key.inner.contains(where: { !$0.exists(in: .manifest) && !$0.requiredIn.isEmpty }) {
             schema = ["additionalProperties": record(key.inner)]
         }
         schema["description"] = .string(

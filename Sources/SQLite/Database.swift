@@ -30,6 +30,8 @@ package struct SQLiteError: Error, Sendable, Equatable, CustomStringConvertible 
 package final class Database {
     let handle: OpaquePointer
     package let path: String
+    /// The statements that begin and end transactions. A ``Statement`` would keep its database alive.
+    private var repeated: [String: OpaquePointer] = [:]
 
     /// Time that a statement waits for another process's lock on the file, milliseconds. Programs that only read lock it too. They
     /// do so briefly when they end, and while they recover the log of a killed process (sqlite.org/wal.html, section 8).
@@ -54,7 +56,10 @@ package final class Database {
         self.path = path
     }
 
-    deinit { sqlite3_close_v2(handle) }
+    deinit {
+        for statement in repeated.values { sqlite3_finalize(statement) }
+        sqlite3_close_v2(handle)
+    }
 
     /// Version of the SQLite library in use, such as `3.40.1`.
     package static var version: String { String(cString: sqlite3_libversion()) }
@@ -86,15 +91,27 @@ package final class Database {
     /// Runs `body` in a transaction: either all of its changes are stored or none. When this returns they are as durable as the
     /// connection's settings make them.
     package func transaction(_ body: () throws(SQLiteError) -> Void) throws(SQLiteError) {
-        try run("BEGIN IMMEDIATE")
+        try runPrepared("BEGIN IMMEDIATE")
         do {
             try body()
-            try run("COMMIT")
+            try runPrepared("COMMIT")
         } catch {
             // After some errors SQLite has already rolled back.
             if sqlite3_get_autocommit(handle) == 0 { sqlite3_exec(handle, "ROLLBACK", nil, nil, nil) }
             throw error
         }
+    }
+
+    private func runPrepared(_ sql: String) throws(SQLiteError) {
+        var statement = repeated[sql]
+        if statement == nil {
+            let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &statement, nil)
+            if result != SQLITE_OK { throw error(result, sql) }
+            repeated[sql] = statement
+        }
+        defer { sqlite3_reset(statement) }
+        let result = sqlite3_step(statement)
+        if result != SQLITE_DONE { throw error(result, sql) }
     }
 
     func error(_ code: Int32, _ sql: String) -> SQLiteError {

@@ -5,9 +5,12 @@ import COpenSSL
 package enum Cryptography {
     package static func sha256(_ bytes: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: Int(SHA256_DIGEST_LENGTH))
-        SHA256(bytes, bytes.count, &digest)
+        precondition(EVP_Digest(bytes, bytes.count, &digest, nil, sha256Method, nil) == 1, "OpenSSL has no SHA-256")
         return digest
     }
+
+    /// Looking it up takes longer than hashing a key. It never changes, and is never freed.
+    private nonisolated(unsafe) static let sha256Method = EVP_MD_fetch(nil, "SHA256", nil)
 
     /// Unpredictable random bytes.
     package static func random(_ count: Int) -> [UInt8] {

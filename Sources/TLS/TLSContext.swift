@@ -37,7 +37,7 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
         guard cossl_use_version(context, oldest == .tls12 ? TLS1_2_VERSION : TLS1_3_VERSION) == 1 else {
             throw .library()
         }
-        cossl_release_buffers(context)
+        cossl_allow_partial_writes(context)
         // Don't resume sessions: a ticket would outlive the revocation of a certificate.
         SSL_CTX_set_num_tickets(context, 0)
         cossl_use_no_tickets(context)

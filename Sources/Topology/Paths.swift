@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Wire
 
 /// The name of a bridge or router: `tenant/device`.
 public struct DevicePath: Hashable, Sendable, Comparable, CustomStringConvertible {
@@ -45,22 +46,33 @@ public struct PortPath: Hashable, Sendable, Comparable, CustomStringConvertible 
     }
 
     /// `tenant/device/port`.
-    public var description: String { "\(device)/\(name)" }
+    public var description: String { String(path: device.tenant, device.name, name) }
+
+    /// The ``stableHash(_:)`` of a prefix followed by the description, without making that text.
+    package func hashOfName(after prefix: String = "") -> UInt64 {
+        StableHash().adding(prefix).adding(device.tenant).adding("/").adding(device.name).adding("/").adding(name).value
+    }
 
     public static func < (a: PortPath, b: PortPath) -> Bool { (a.device, a.name) < (b.device, b.name) }
 }
 
 /// A 64-bit hash of a name that is the same on every node and in every run (FNV-1a with a finishing mix).
-package func stableHash(_ text: String) -> UInt64 {
-    // A variable: its bytes are read in place, a constant's one by one.
-    var text = text
-    var hash = text.withUTF8 { bytes in
-        bytes.reduce(0xcbf2_9ce4_8422_2325 as UInt64) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+package func stableHash(_ text: String) -> UInt64 { StableHash().adding(text).value }
+
+private struct StableHash {
+    private var state: UInt64 = 0xcbf2_9ce4_8422_2325
+
+    func adding(_ text: String) -> StableHash {
+        // A variable: its bytes are read in place, a constant's one by one.
+        var (text, hash) = (text, self)
+        text.withUTF8 { for byte in $0 { hash.state = (hash.state ^ UInt64(byte)) &* 0x100_0000_01b3 } }
+        return hash
     }
-    hash ^= hash >> 33
-    hash = hash &* 0xff51_afd7_ed55_8ccd
-    hash ^= hash >> 33
-    return hash
+
+    var value: UInt64 {
+        let hash = (state ^ state >> 33) &* 0xff51_afd7_ed55_8ccd
+        return hash ^ hash >> 33
+    }
 }
 
 /// Whether a text is `device/port`.

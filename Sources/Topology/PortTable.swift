@@ -197,6 +197,16 @@ package struct PortTable: Sendable, Equatable {
     package var keys: some Sequence<PortPath> { devices.values.lazy.flatMap { $0.values.lazy.map(\.port.path) } }
     package var isEmpty: Bool { devices.isEmpty }
 
+    /// All ports and the daemon ports of uplinks, in order of path.
+    package var sortedWithDaemons: [Port] {
+        let daemons = Dictionary(grouping: uplinks.compactMap { self[$0.daemon] }) { $0.path.device }
+        return devices.keys.sorted().flatMap { device in
+            let all = ports(of: device) + (daemons[device] ?? [])
+            let names = all.map { $0.path.name }
+            return all.indices.sorted { names[$0] < names[$1] }.map { all[$0] }
+        }
+    }
+
     /// The ports of a device, unordered.
     package func ports(of device: DevicePath) -> some Sequence<Port> {
         (devices[device] ?? [:]).values.lazy.map(\.port)

@@ -75,7 +75,7 @@ extension TopologyObject {
     /// - Parameter isMoving: whether the machine moves to another interface together with its port.
     package mutating func keepRecords(of current: TopologyObject?, isMoving: Bool = false) {
         if var port = self.as(Port.self), let old = current?.as(Port.self) {
-            port.appliedBinding = old.appliedBinding
+            if port.appliedBinding != old.appliedBinding { port.appliedBinding = old.appliedBinding }
             // Clients of version 0.2.0 drop the owner when they bind a port.
             if port.owner == nil, old.owner != nil { port.owner = old.owner }
             // A client that changes something else sends the learned MAC back.
@@ -94,11 +94,7 @@ extension TopologyObject {
 
     /// The object without its bookkeeping fields. Objects with equal results forward alike.
     var withoutRecords: TopologyObject {
-        if var port = self.as(Port.self) {
-            port.appliedBinding = nil
-            if port.learnedAt != nil { port.learnedAt = 0 }
-            return TopologyObject(port)
-        }
+        if let port = self.as(Port.self) { return TopologyObject(port.withoutRecords) }
         guard var pool = self.as(Pool.self) else { return self }
         pool.appliedStates = [:]
         return TopologyObject(pool)
@@ -106,6 +102,13 @@ extension TopologyObject {
 }
 
 extension Port {
+    var withoutRecords: Port {
+        var port = self
+        if appliedBinding != nil { port.appliedBinding = nil }
+        if learnedAt != nil { port.learnedAt = 0 }
+        return port
+    }
+
     /// Keeps the MAC that was learned at the same interface, where none is configured.
     mutating func keepMAC(of old: Port, isMoving: Bool = false) {
         guard let learnedAt = old.learnedAt, kind == old.kind, mac == Port.derivedMAC(for: path) else { return }

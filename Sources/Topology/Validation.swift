@@ -57,13 +57,14 @@ extension Topology {
 
     /// Validates only the objects that a change can affect: changed ports and devices, their neighbors, and hosts.
     package func problems(after change: TopologyDifference) -> [Problem] {
-        var touched = change.ports.union(change.neighbors)
-        for device in change.bridges.union(change.routers).union(change.routes.keys) {
-            // The device was added, removed or changed kind: check its ports.
-            touched.formUnion(ports.ports(of: device).map(\.path))
-        }
-        for host in change.hosts where hosts[host] == nil { touched.formUnion(ports.bound(to: host).values.joined()) }
-        if !change.hosts.isEmpty || !change.zones.isEmpty { touched.formUnion(ports.vxlans) }
+        var (touched, others) = (change.ports, Set<ObjectKey>())
+        for path in change.neighbors { touched.insert(path) }
+        // Most changes concern ports alone.
+        let isOfPorts = change.paths.isEmpty && change.routes.isEmpty
+        let gone = isOfPorts ? [] : change.portGroups.union(change.addressGroups).union(change.securityGroups)
+        let withHosts = !isOfPorts && !(change.hosts.isEmpty && change.zones.isEmpty)
+        if !isOfPorts { findAffected(byObjectsOf: change, &touched, &others) }
+        if withHosts { touched.formUnion(ports.vxlans) }
         for path in change.ports {
             guard let port = ports[path] else { continue }
             // Check every port of the segment: a conflict is reported at either of the two ports.
@@ -72,7 +73,45 @@ extension Topology {
                 touched.formUnion(ports.bound(to: host).values.joined().filter { ports[$0]?.vxlan != nil })
             }
         }
-        var others = Set(change.routes.keys.map { ObjectKey(Router.kind, $0) })
+        // Mirrors depend on the ports that they send to, and on the groups in their conditions.
+        if !mirrors.isEmpty {
+            for mirror in mirrors.values
+            where mirror.target.port.map(change.ports.contains) == true
+                || gone.contains(where: { $0.tenant == mirror.path.tenant })
+            {
+                others.insert(mirror.key)
+            }
+        }
+        if !ports.served.isEmpty {
+            // So do ports with services.
+            for path in ports.served.keys {
+                let isNamed = ports[path]?.services.contains { $0.ports.contains(where: change.ports.contains) }
+                if isNamed == true || gone.contains(where: { $0.tenant == path.device.tenant }) { touched.insert(path) }
+            }
+        }
+        for path in touched {
+            // Routes may name the port.
+            if routers.keys.contains(path.device) { others.insert(ObjectKey(Router.kind, path.device)) }
+            guard let port = ports[path] else { continue }
+            // A bridge's station is the router port behind the link.
+            if case .peer(let other) = port.attachment { touched.insert(other) }
+            if case .exterior(let host, let interface) = port.attachment {
+                touched.formUnion(ports.bound(to: host, interface: interface))
+            }
+        }
+        return problems(ports: touched, others: others, newMirrors: change.mirrors, hosts: withHosts)
+    }
+
+    /// Adds the ports and other objects to check because of changed objects that aren't ports.
+    private func findAffected(
+        byObjectsOf change: TopologyDifference, _ touched: inout Set<PortPath>, _ others: inout Set<ObjectKey>
+    ) {
+        for device in change.bridges.union(change.routers).union(change.routes.keys) {
+            // The device was added, removed or changed kind: check its ports.
+            touched.formUnion(ports.ports(of: device).map(\.path))
+        }
+        for host in change.hosts where hosts[host] == nil { touched.formUnion(ports.bound(to: host).values.joined()) }
+        others.formUnion(change.routes.keys.map { ObjectKey(Router.kind, $0) })
         for (kind, paths) in change.paths {
             let keys = paths.map { ObjectKey(kind, $0) }
             others.formUnion(keys)
@@ -85,36 +124,8 @@ extension Topology {
         }
         // A pool's members may be virtual addresses by now, or the pool is gone.
         for path in change.pools { others.formUnion(routers.values.lazy.filter { $0.balances(path) }.map(\.key)) }
-        // Mirrors depend on the ports that they send to, and on the groups in their conditions.
-        let gone = change.portGroups.union(change.addressGroups).union(change.securityGroups)
-        for mirror in mirrors.values
-        where mirror.target.port.map(change.ports.contains) == true
-            || gone.contains(where: { $0.tenant == mirror.path.tenant })
-        {
-            others.insert(mirror.key)
-        }
-        if !ports.served.isEmpty {
-            // So do ports with services.
-            for path in ports.served.keys {
-                let isNamed = ports[path]?.services.contains { $0.ports.contains(where: change.ports.contains) }
-                if isNamed == true || gone.contains(where: { $0.tenant == path.device.tenant }) { touched.insert(path) }
-            }
-        }
         // Both kinds of groups of ports share one set of names.
         others.formUnion(change.portGroups.map { ObjectKey(SecurityGroup.kind, $0) })
-        for path in touched {
-            // Routes may name the port.
-            if routers[path.device] != nil { others.insert(ObjectKey(Router.kind, path.device)) }
-            guard let port = ports[path] else { continue }
-            // A bridge's station is the router port behind the link.
-            if case .peer(let other) = port.attachment { touched.insert(other) }
-            if case .exterior(let host, let interface) = port.attachment {
-                touched.formUnion(ports.bound(to: host, interface: interface))
-            }
-        }
-        return problems(
-            ports: touched, others: others, newMirrors: change.mirrors,
-            hosts: !change.hosts.isEmpty || !change.zones.isEmpty)
     }
 
     private func problems(
@@ -123,7 +134,7 @@ extension Topology {
         var found: [Problem] = []
         var linked: Set<DevicePath> = []
         var promising = withHosts ? Set(hosts.values.lazy.filter { $0.rate != nil }.map(\.name)) : []
-        var shared: [DevicePath: Set<PortTable.StationName>] = [:]
+        var shared = [DevicePath: Set<PortTable.StationName>]()
         for path in touched {
             guard let port = ports[path] else { continue }
             check(port, &found)
@@ -140,14 +151,18 @@ extension Topology {
             if quality.guarantee != nil, case .exterior(let host, _) = port.attachment { promising.insert(host) }
             if link(of: port) != nil { linked.insert(path.device) }
         }
-        for object in others.lazy.compactMap({ self[$0]?.content }) {
+        for key in others {
+            guard let object = self[key]?.content else { continue }
             object.check(in: self, &found)
             checkReferences(of: object, &found)
         }
-        for tenant in Set(others.filter { $0.kind == Chain.kind }.map(\.path.tenant)) { checkJumps(of: tenant, &found) }
+        var tenants = Set<String>()
+        for key in others where key.kind == Chain.kind && tenants.insert(key.path.tenant).inserted {
+            checkJumps(of: key.path.tenant, &found)
+        }
         for path in newMirrors { if let mirror = mirrors[path] { checkSources(of: mirror, &found) } }
         for (bridge, names) in shared { checkStations(of: bridge, names, &found) }
-        checkBridgeLoops(from: linked.sorted(), &found)
+        if !linked.isEmpty { checkBridgeLoops(from: linked.sorted(), &found) }
         if withHosts { checkTunnels(&found) }
         checkPromises(of: promising, &found)
         if !ports.moving.isEmpty { checkNextBindings(&found) }
@@ -162,7 +177,8 @@ extension Topology {
                 port.path, "MAC \(port.mac) is not that of one station",
                 remedy: "use an address whose first byte is even, such as \(Port.derivedMAC(for: port.path))")
         }
-        let owner = port.kind == .bridge ? bridges[port.path.device] != nil : routers[port.path.device] != nil
+        let owner =
+            port.kind == .bridge ? bridges.keys.contains(port.path.device) : routers.keys.contains(port.path.device)
         if !owner {
             found.add(port.path, "\(port.path.device) does not exist", remedy: "add the device, or remove the port")
         }

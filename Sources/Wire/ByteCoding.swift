@@ -149,9 +149,7 @@ public struct ByteReader: Sendable {
     public mutating func text() throws(MalformedBytes) -> String {
         let count = try count()
         defer { at += count }
-        guard let text = String(validating: bytes[at..<at + count], as: UTF8.self) else {
-            throw MalformedBytes("text that is not UTF-8")
-        }
+        guard let text = String(utf8: bytes, at..<at + count) else { throw MalformedBytes("text that is not UTF-8") }
         return text
     }
 

@@ -78,7 +78,7 @@ extension IPv6Address: CustomStringConvertible, LosslessStringConvertible {
         self = address
     }
 
-    private init?(rest: TextReader) {
+    init?(rest: TextReader) {
         var reader = rest
         // The groups that were read. Those before a gap move to `head`.
         var (tail, count) = (UInt128(0), 0)

@@ -71,14 +71,29 @@ public enum PrefixError: Error, Equatable {
 
 extension InterfaceAddress: CustomStringConvertible {
     /// `address/length`.
-    public var description: String { "\(address)/\(length)" }
+    public var description: String {
+        let text = address.description
+        return String(capacity: text.utf8.count + (length < 10 ? 2 : length < 100 ? 3 : 4)) { out in
+            out.put(text: text)
+            out.put("/")
+            out.put(UInt32(length), radix: 10)
+        }
+    }
 
     /// Reads `address/length`.
     public init(parsing text: String) throws(PrefixError) {
-        let parts = text.pieces(between: "/")
-        guard parts.count == 2, let address = IPAddress(parts[0]), (1...3).contains(parts[1].utf8.count),
-            parts[1].utf8.allSatisfy({ (48...57).contains($0) }), let length = Int(parts[1])
-        else { throw .malformed }
+        let parts = text.withBytes { bytes -> (IPAddress, Int)? in
+            guard let slash = bytes.firstIndex(of: UInt8(ascii: "/")) else { return nil }
+            let first = TextReader(bytes: UnsafeBufferPointer(rebasing: bytes[..<slash]))
+            var second = TextReader(bytes: bytes, at: slash + 1)
+            guard
+                let address = IPv4Address(rest: first).map(IPAddress.init)
+                    ?? IPv6Address(rest: first).map(IPAddress.init),
+                let length = second.number(radix: 10, digits: 1...3), second.isAtEnd
+            else { return nil }
+            return (address, Int(length))
+        }
+        guard let (address, length) = parts else { throw .malformed }
         guard length <= address.family.width else { throw .length(max: address.family.width) }
         self.init(address, length: length)
     }

@@ -5,10 +5,37 @@ extension String {
     /// The pieces between occurrences of an ASCII character, empty ones included.
     package func pieces(between separator: Unicode.Scalar) -> [String] {
         withBytes { bytes in
-            bytes.split(separator: UInt8(ascii: separator), omittingEmptySubsequences: false).map {
-                String(decoding: UnsafeBufferPointer(rebasing: $0), as: UTF8.self)
+            let separator = UInt8(ascii: separator)
+            var (pieces, start) = ([String](), 0)
+            pieces.reserveCapacity(bytes.count { $0 == separator } + 1)
+            for end in 0...bytes.count where end == bytes.count || bytes[end] == separator {
+                pieces.append(String(decoding: UnsafeBufferPointer(rebasing: bytes[start..<end]), as: UTF8.self))
+                start = end + 1
             }
+            return pieces
         }
+    }
+
+    /// `first/second/third`, in one allocation.
+    package init(path first: String, _ second: String, _ third: String) {
+        self.init(capacity: first.utf8.count + second.utf8.count + third.utf8.count + 2) { out in
+            out.put(text: first)
+            out.put("/")
+            out.put(text: second)
+            out.put("/")
+            out.put(text: third)
+        }
+    }
+
+    /// Like `init(validating:as:)`, which is generic and takes several times as long for ASCII.
+    package init?(utf8 bytes: [UInt8], _ range: Range<Int>) {
+        let text = bytes.withUnsafeBufferPointer { all in
+            let part = UnsafeBufferPointer(rebasing: all[range])
+            return part.allSatisfy { $0 < 0x80 }
+                ? String(decoding: part, as: UTF8.self) : String(validating: part, as: UTF8.self)
+        }
+        guard let text else { return nil }
+        self = text
     }
 
     /// The bytes that pairs of hexadecimal digits stand for; `nil` if the text has anything else.
@@ -47,6 +74,12 @@ struct TextWriter {
     private(set) var count = 0
 
     mutating func put(_ character: Unicode.Scalar) { put(byte: UInt8(ascii: character)) }
+
+    mutating func put(text: String) {
+        text.withBytes { bytes in
+            count = UnsafeMutableBufferPointer(rebasing: buffer[count...]).initialize(fromContentsOf: bytes) + count
+        }
+    }
 
     /// Writes a number with at least `width` digits, in lower case.
     mutating func put(_ number: UInt32, radix: UInt32, width: Int = 1) {

@@ -31,7 +31,7 @@ package struct Link: Record {
     }
     /// The fields of a router's port, without those of operators: these concern interfaces of hosts.
     private static let portFields = Port.fields.filter {
-        $0.applies(blank.near) && $0.key.dialects.contains(.manifest) && $0.key.access == .tenants
+        $0.applies(blank.near) && $0.key.exists(in: .manifest) && $0.key.access == .tenants
             && $0.key.name != "peer"
     }
     private var isOfRouter: Bool { near.kind == .router }

@@ -11,17 +11,21 @@ extension Port: ObjectType {
         },
         Column("mac"), Column("tunnelKey", title: "TUNNEL KEY"),
     ]
+    // Fields that most ports have are read by closures: a key path to a computed property takes ten times as long.
     package static let fields: [Field] = [
         Field("kind", .choice, "Kind of its device", get: \.kind).only(in: .api).always().usually(""),
-        Field("enabled", \.isEnabled, .flag, "A disabled port drops everything").always(in: .api),
-        Field("mac", \.mac, .mac, "MAC of the machine, or of the router's port").usually(
-            "learned; generated for routers"
-        )
-        .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }.unsummarized(),
+        Field("enabled", .flag, "A disabled port drops everything", get: \.isEnabled, set: { $0.isEnabled = $1 })
+            .always(in: .api),
+        Field("mac", .mac, "MAC of the machine, or of the router's port", get: \.mac, set: { $0.mac = $1 })
+            .usually("learned; generated for routers")
+            .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }.unsummarized(),
         Field("macSource", .choice, "Source of `mac`, which is read only if it is configured", get: \.macOrigin)
             .only(in: .api).usually("configured").written { port, _ in port.isOfBridge && port.peer == nil },
-        Field("address", \.addresses, .list(.interfaceAddress), "Of the machine or the router's port; 64 at most")
-            .inAPI("addresses").always(in: .api),
+        Field(
+            "address", .list(.interfaceAddress), "Of the machine or the router's port; 64 at most", get: \.addresses,
+            set: { $0.addresses = $1 }
+        )
+        .inAPI("addresses").always(in: .api),
         Field("vlan", \.vlan.accessVLAN, .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network")
             .tagging
             .only(if: \.isOfBridge).planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
@@ -36,23 +40,25 @@ extension Port: ObjectType {
         Field("trunk", \.vlan.asTrunk, .optional(.record()), "VLANs of tagged frames").tagging.only(in: .api).excludes(
             "vlan"),
         Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host).changed(
-            by: .operatorsSet),
+            by: .operatorsSet
+        ).unset { $0.attachment == .none },
         Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
             .changed(by: .operatorsSet).written { port, _ in
                 port.interface != nil && port.interface != port.impliedInterface
             },
-        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer),
+        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer)
+            .unset { $0.peer == nil },
         Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets into the device").rare.naming("chain"),
         Field("outbound", \.filters.outbound, .optional(.name), "Chain for packets out of the device").rare.naming(
             "chain"),
-        Field("groups", \.groups, .set(.name), "Port groups").naming("port-group"),
+        Field("groups", \.groups, .set(.name), "Port groups").naming("port-group").unset { $0.groups.isEmpty },
         Field(
             "security", \.security, .set(.name).protecting(unless: "security: []"),
             "Bridges: security groups; 8 at most"
         )
-        .only(if: \.isOfBridge).naming("security-group"),
+        .only(if: \.isOfBridge).naming("security-group").unset { $0.security.isEmpty },
         Field("allowed", \.allowed, .set(AllowedAddress.form), "Bridges: further sources of the machine; 64 at most")
-            .only(if: \.isOfBridge).planned {
+            .only(if: \.isOfBridge).unset { $0.allowed.isEmpty }.planned {
                 [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))]
             },
         Field("qos", \.quality, .record(), "Bridges: rates and marks").rare.only(if: \.isOfBridge).changed(
@@ -102,6 +108,7 @@ extension Port: ObjectType {
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
+    package var isPlain: Bool { rare == nil }
     package var manager: String? {
         if isMonitor { return Topology.cluster }
         return path.device.tenant == NeutronResource.tenant || peer?.device.tenant == NeutronResource.tenant
@@ -193,8 +200,7 @@ extension Form<String> {
     }
 }
 
-/// There may be 100,000 ports, and most have none of these fields.
+/// There may be 100,000 ports, and most have no VLANs.
 extension RecordField<Port> {
-    fileprivate var rare: RecordField { unset { $0.rare == nil } }
     fileprivate var tagging: RecordField { unset { $0.vlan == .access(0) } }
 }

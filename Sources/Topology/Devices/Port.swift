@@ -135,12 +135,12 @@ package struct Port: Sendable, Equatable {
     }
 
     /// A locally administered unicast MAC that follows from the name alone, so that all nodes agree on it.
-    package static func derivedMAC(for path: PortPath) -> MACAddress {
-        derivedMAC(of: path.description)
-    }
+    package static func derivedMAC(for path: PortPath) -> MACAddress { derivedMAC(hash: path.hashOfName()) }
 
     /// Derives a MAC from any name.
-    package static func derivedMAC(of name: String) -> MACAddress {
-        MACAddress(bits: 0x0e00_0000_0000 | stableHash(name) & 0xff_ffff_ffff)
+    package static func derivedMAC(of name: String) -> MACAddress { derivedMAC(hash: stableHash(name)) }
+
+    private static func derivedMAC(hash: UInt64) -> MACAddress {
+        MACAddress(bits: 0x0e00_0000_0000 | hash & 0xff_ffff_ffff)
     }
 }

@@ -27,7 +27,12 @@ final class PortStorage: Shared, @unchecked Sendable {
 
     init(_ fields: Fields) { self.fields = fields }
 
-    override func equals(_ other: Shared) -> Bool { fields == other.port.storage.fields }
+    override func equals(_ other: Shared) -> Bool {
+        // Comparing all fields copies them, so begin with those that change most.
+        let other = other.port.storage
+        return fields.mac == other.fields.mac && fields.attachment == other.fields.attachment
+            && fields.addresses == other.fields.addresses && fields == other.fields
+    }
 }
 
 extension Shared {

@@ -47,7 +47,8 @@ extension ByteWriter {
             path(other)
         }
         number(port.mac.bits)
-        list(port.addresses) { $0.interface($1) }
+        count(port.addresses.count)
+        for address in port.addresses { interface(address) }
         switch port.vlan {
         case .access(let id):
             number(UInt8(0))
@@ -110,7 +111,8 @@ extension ByteReader {
         case let code: throw MalformedBytes("a port with attachment type \(code), which a later version wrote")
         }
         port.mac = MACAddress(bits: try number(UInt64.self) & 0xffff_ffff_ffff)
-        port.addresses = try list { reader throws(MalformedBytes) in try reader.interface() }
+        // Each node reads each change of a port, and `list` would run unspecialized.
+        port.addresses = try (0..<count()).map { _ throws(MalformedBytes) in try interface() }
         switch try number(UInt8.self) {
         case 0: port.vlan = .access(try number())
         case 1:

@@ -7,9 +7,9 @@ package struct TopologyDifference: Sendable, Equatable {
     /// Ports that are or were linked to a changed port.
     package private(set) var neighbors: Set<PortPath> = []
     /// Destinations whose static routes changed, by router.
-    package private(set) var routes: [DevicePath: Set<Prefix>] = [:]
+    package private(set) var routes = [DevicePath: Set<Prefix>]()
     /// All other objects, by ``ObjectKey/path``. Routers are missing if only their routes changed.
-    private(set) var paths: [ObjectKind: Set<DevicePath>] = [:]
+    private(set) var paths = [ObjectKind: Set<DevicePath>]()
 
     package var bridges: Set<DevicePath> { self[Bridge.kind] }
     package var routers: Set<DevicePath> { self[Router.kind] }
@@ -30,11 +30,13 @@ package struct TopologyDifference: Sendable, Equatable {
     package init() {}
 
     package init(from old: Topology, to new: Topology) {
-        for key in ObjectKind.all.flatMap({ old.changes(of: $0, to: new) }) {
-            let (before, after) = (old[key], new[key])
+        for kind in ObjectKind.all where kind != Port.kind {
+            for key in old.changes(of: kind, to: new) { add(key, old[key], new[key]) }
+        }
+        for path in old.ports.changes(to: new.ports) {
+            let (before, after) = (old.ports[path], new.ports[path])
             // The records of `apply` about a port don't affect packets.
-            if key.kind == Port.kind, let before, let after, before.withoutRecords == after.withoutRecords { continue }
-            add(key, before, after)
+            if before?.withoutRecords != after?.withoutRecords { add(path, before, after) }
         }
         for path in bridges where old.bridges[path]?.quality != new.bridges[path]?.quality {
             for port in new.ports.ports(of: path) where port.peer == nil { ports.insert(port.path) }
@@ -50,13 +52,14 @@ package struct TopologyDifference: Sendable, Equatable {
         }
     }
 
+    private mutating func add(_ path: PortPath, _ before: Port?, _ after: Port?) {
+        ports.insert(path)
+        if let peer = before?.peer { neighbors.insert(peer) }
+        if let peer = after?.peer { neighbors.insert(peer) }
+    }
+
     private mutating func add(_ key: ObjectKey, _ before: TopologyObject?, _ after: TopologyObject?) {
-        if key.kind == Port.kind {
-            ports.insert(key.portPath)
-            if let peer = before?.as(Port.self)?.peer { neighbors.insert(peer) }
-            if let peer = after?.as(Port.self)?.peer { neighbors.insert(peer) }
-            return
-        }
+        if key.kind == Port.kind { return add(key.portPath, before?.as(), after?.as()) }
         if key.kind == Router.kind {
             var (old, new) = (before?.as(Router.self), after?.as(Router.self))
             let changed = Set(old?.routes ?? []).symmetricDifference(new?.routes ?? [])

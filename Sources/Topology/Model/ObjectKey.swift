@@ -17,8 +17,9 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     package init(_ kind: ObjectKind, _ path: DevicePath) { self.init(kind, parts: path.tenant, path.name) }
 
     /// Reads a name such as `acme/web/vm1`; `nil` if the kind has names of another form.
-    package init?(_ kind: ObjectKind, _ name: String) {
-        let parts = name.pieces(between: "/")
+    package init?(_ kind: ObjectKind, _ name: String) { self.init(kind, checking: name.pieces(between: "/")) }
+
+    package init?(_ kind: ObjectKind, checking parts: [String]) {
         guard parts.count == kind.naming.rawValue, parts.allSatisfy({ isValidName($0) }) else { return nil }
         self.init(kind, parts: parts[0], parts.count > 1 ? parts[1] : "", parts.count > 2 ? parts[2] : "")
     }
@@ -29,9 +30,11 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     package static func host(_ name: String) -> ObjectKey { ObjectKey(Host.kind, parts: name) }
 
     package var parts: ArraySlice<String> { [first, second, third].prefix(kind.naming.rawValue) }
+    /// The same without an array.
+    package func part(_ index: Int) -> String { index == 0 ? first : index == 1 ? second : third }
     /// As in `acme/web/vm1`.
     package var name: String {
-        kind.naming == .plain ? first : kind.naming == .ofTenant ? "\(first)/\(second)" : "\(first)/\(second)/\(third)"
+        kind.naming == .plain ? first : kind.naming == .ofTenant ? path.description : portPath.description
     }
     /// The last part of the name.
     package var ownName: String { kind.naming == .plain ? first : kind.naming == .ofTenant ? second : third }
@@ -44,9 +47,8 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     /// As in `port acme/web/vm1`.
     package var description: String { "\(kind.words) \(name)" }
     /// The object in a ``Problem``. Devices, ports, hosts and zones go without their kind.
-    package var label: String {
-        kind.naming == .ofTenant && kind.layout != .devices || kind.layout == .inTenant ? description : name
-    }
+    package var label: String { isLabeledByName ? name : description }
+    var isLabeledByName: Bool { (kind.naming != .ofTenant || kind.layout == .devices) && kind.layout != .inTenant }
 
     package static func < (a: ObjectKey, b: ObjectKey) -> Bool {
         (a.kind.rank, a.first, a.second, a.third) < (b.kind.rank, b.first, b.second, b.third)

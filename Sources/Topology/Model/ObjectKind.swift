@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Wire
 
 /// A kind of object, such as bridges. The API, manifests, the store and the command work with all kinds alike.
 package final class ObjectKind: Sendable, Hashable {
@@ -53,6 +54,8 @@ package final class ObjectKind: Sendable, Hashable {
     package let code: UInt8
     /// As in `port-group`.
     package let name: String
+    /// As in `port group`.
+    package let words: String
     package let naming: Naming
     package let layout: Layout
     /// Sorts kinds in plans and snapshots.
@@ -68,6 +71,7 @@ package final class ObjectKind: Sendable, Hashable {
     ) {
         (self.type, self.code, self.name, self.naming, self.layout) = (type, code, name, naming, layout)
         (self.rank, self.since, self.table) = (rank ?? code, since, table)
+        words = name.pieces(between: "-").joined(separator: " ")
     }
 
     package static func named(_ name: String) -> ObjectKind? { all.first { $0.name == name } }
@@ -77,8 +81,6 @@ package final class ObjectKind: Sendable, Hashable {
 
     /// As in `port-groups`.
     package var plural: String { name + "s" }
-    /// As in `port group`.
-    package var words: String { String(name.map { $0 == "-" ? " " : $0 }) }
     /// As in `PortGroup`.
     package var title: String { name.split(separator: "-").map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined() }
     /// As in `portGroup`.
@@ -94,6 +96,13 @@ package final class ObjectKind: Sendable, Hashable {
         type.keys.enumerated().filter { isWanted($1) }.map { $0.offset }
     }
 
+    /// Whether these fields have their defaults in each object that ``Record/isPlain``.
+    func areRare(_ indices: [Int]) -> Bool { type.areRare(indices) }
+
     package static func == (a: ObjectKind, b: ObjectKind) -> Bool { a === b }
     package func hash(into hasher: inout Hasher) { hasher.combine(code) }
+}
+
+extension ObjectType {
+    fileprivate static func areRare(_ indices: [Int]) -> Bool { indices.allSatisfy { fields[$0].isRare } }
 }

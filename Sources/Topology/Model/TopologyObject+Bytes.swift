@@ -38,7 +38,7 @@ extension TopologyObject {
             }
             return members.isEmpty && isFrozen ? nil : Value(.object(members))
         }
-        return collect(content)
+        return content.isPlain && kind.areLaterFieldsRare ? nil : collect(content)
     }
 
     package func encode(_ out: inout ByteWriter) {
@@ -87,15 +87,16 @@ extension ObjectType {
 
 extension ObjectKind {
     private static let storage = byCode { kind in
-        (
-            type: kind.type as? any FrozenLayout.Type,
-            fields: kind.fields { $0.dialects.contains(.api) && (kind.since > 0 || $0.newestFormat > 0) }
+        let fields = kind.fields { $0.exists(in: .api) && (kind.since > 0 || $0.newestFormat > 0) }
+        return (
+            type: kind.type as? any FrozenLayout.Type, fields: fields, areRare: kind.since == 0 && kind.areRare(fields)
         )
     }
 
     fileprivate var layoutType: (any FrozenLayout.Type)? { Self.storage[Int(code) - 1].type }
     /// Indices of the fields that may need more than the frozen layout.
     fileprivate var laterFields: [Int] { Self.storage[Int(code) - 1].fields }
+    fileprivate var areLaterFieldsRare: Bool { Self.storage[Int(code) - 1].areRare }
 }
 
 extension ObjectKey {
@@ -110,10 +111,8 @@ extension ObjectKey {
 extension ByteReader {
     fileprivate mutating func kind() throws(MalformedBytes) -> ObjectKind {
         let code: UInt8 = try number()
-        guard let kind = ObjectKind.all.first(where: { $0.code == code }) else {
-            throw MalformedBytes("an object of kind \(code), which a later version wrote")
-        }
-        return kind
+        for kind in ObjectKind.all where kind.code == code { return kind }
+        throw MalformedBytes("an object of kind \(code), which a later version wrote")
     }
 
     fileprivate mutating func key(_ kind: ObjectKind) throws(MalformedBytes) -> ObjectKey {

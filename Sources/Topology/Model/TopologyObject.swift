@@ -19,7 +19,8 @@ package struct TopologyObject: Sendable, Equatable {
         func read<T: ObjectType>(_: T.Type) -> any ObjectType {
             var object = base?.as(T.self) ?? T(key)
             object.inherit(from: topology, value, reading.dialect)
-            object.read(value, Scope(reading, key.label, path: key.name), besides: others)
+            let name = key.name
+            object.read(value, Scope(reading, key.isLabeledByName ? name : key.label, path: name), besides: others)
             return object
         }
         content = read(key.kind.type)
@@ -56,8 +57,14 @@ package struct TopologyObject: Sendable, Equatable {
     /// See ``Record/keepSecrets(of:)``.
     package mutating func keepSecrets(of old: TopologyObject?) {
         func keep<T: ObjectType>(_ new: inout T) { if let old = old?.as(T.self) { new.keepSecrets(of: old) } }
-        keep(&content)
+        if mayHaveSecrets { keep(&content) }
     }
+
+    /// See ``Record/hiddenSecret``.
+    package var hiddenSecret: String? { mayHaveSecrets ? content.hiddenSecret : nil }
+
+    private var mayHaveSecrets: Bool { !(content.isPlain && Self.areSecretsRare[Int(kind.code) - 1]) }
+    private static let areSecretsRare = ObjectKind.byCode { $0.areRare($0.fields { $0.hasSecrets }) }
 
     /// Describes a change from `old` that only operators may make; `nil` if the object's tenant may make it.
     package func reservedChange(from old: TopologyObject?) -> String? {
@@ -75,7 +82,10 @@ package struct TopologyObject: Sendable, Equatable {
     }
 
     package static func == (a: TopologyObject, b: TopologyObject) -> Bool {
-        func equals<T: ObjectType>(_ object: T) -> Bool { object == b.as(T.self) }
+        func equals<T: ObjectType>(_ object: T) -> Bool {
+            guard let other = b.as(T.self) else { return false }
+            return object == other
+        }
         return equals(a.content)
     }
 }
