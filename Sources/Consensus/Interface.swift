@@ -9,6 +9,8 @@ package enum Input: Sendable {
     case lost(NodeID)
     /// Append commands to the log. Effects refer to the request by `number`.
     case propose([[UInt8]], number: UInt64)
+    /// Somebody waits until other members have applied the entries so far: a leader announces their commit at once.
+    case announce
     /// Change the members.
     case change([Members.Member], number: UInt64)
     /// Determine the index that a linearizable read must wait for.

@@ -75,6 +75,7 @@ extension Raft {
         followMembers()
         // Only an entry of its own term tells a leader what is committed (section 5.4.2).
         appendToLog([Entry(term: term, index: log.lastIndex + 1, content: .nothing)])
+        urgent = log.lastIndex
         for peer in progress.keys.sorted() { replicate(to: peer, &effects) }
         advanceCommit(&effects)
     }

@@ -21,6 +21,8 @@ extension Raft {
         }
         heartbeatElapsed += 1
         if heartbeatElapsed >= options.heartbeatTicks { sendHeartbeats(&effects) }
+        proposalElapsed += 1
+        announce(upTo: commit, &effects)
         promote(&effects)
     }
 
@@ -107,6 +109,7 @@ extension Raft {
                 return
             }
             known.sent(last: known.next + UInt64(entries.count) - 1, bytes: entries.reduce(0) { $0 + $1.size })
+            known.notifiedCommit = max(known.notifiedCommit, min(commit, known.next - 1))
         }
     }
 
@@ -179,10 +182,17 @@ extension Raft {
         finishChange(&effects)
     }
 
-    /// Notifies a member of new commits at once, instead of with the next heartbeat. Skipped if there are entries left to send,
+    /// Makes commits up to an index urgent, and announces those that have happened.
+    mutating func announce(upTo index: LogIndex, _ effects: inout [Effect]) {
+        guard role == .leader, index > urgent else { return }
+        urgent = index
+        for peer in progress.keys.sorted() { tellCommit(peer, &effects) }
+    }
+
+    /// Notifies a member of urgent commits at once, instead of with the next heartbeat. Skipped if there are entries left to send,
     /// since those messages contain the commit index, too.
     private mutating func tellCommit(_ peer: NodeID, _ effects: inout [Effect]) {
-        guard let known = progress[peer], known.next > log.lastIndex else { return }
+        guard let known = progress[peer], known.next > log.lastIndex, known.notifiedCommit < urgent else { return }
         let news = min(commit, known.match)
         guard news > known.notifiedCommit else { return }
         progress[peer]?.notifiedCommit = news
@@ -203,6 +213,9 @@ extension Raft {
             commands.enumerated().map {
                 Entry(term: term, index: first + UInt64($0.offset), content: .command($0.element))
             })
+        // In a series, each message with entries announces the commit of those before.
+        if proposalElapsed >= Raft.quietProposalTicks { urgent = log.lastIndex }
+        proposalElapsed = 0
         effects.append(.accepted(number: number, first: LogPosition(term: term, index: first)))
         for peer in progress.keys.sorted() { replicate(to: peer, &effects) }
     }

@@ -31,6 +31,7 @@ extension Raft {
 
     private mutating func appendMembers(_ members: Members, _ effects: inout [Effect]) {
         appendToLog([Entry(term: term, index: log.lastIndex + 1, content: .members(members))])
+        urgent = log.lastIndex
         let before = progress.keys.sorted()
         followMembers()
         for peer in before where progress[peer] == nil { effects.append(.closeSnapshot(to: peer)) }

@@ -11,6 +11,7 @@ extension Raft {
 
     mutating func addRead(_ reader: NodeID, _ number: UInt64, _ effects: inout [Effect]) {
         if has(.readsWithoutAsking), hasCommittedInTerm { return answerRead(reader, number, commit, &effects) }
+        if reader != id { announce(upTo: commit, &effects) }
         // Before its first commit, a new leader may not know everything that earlier leaders committed.
         let isReady = hasCommittedInTerm || has(.readsBeforeFirstCommit)
         reads.append(PendingRead(reader: reader, number: number, index: isReady ? commit : nil, round: round + 1))

@@ -52,6 +52,12 @@ package struct Raft: Sendable {
     /// Number of the latest heartbeat round. An answer to it confirms the reads that were requested before that round.
     var round: UInt64 = 0
     var reads: [PendingRead] = []
+    /// Commits of entries up to here are announced at once. Later ones wait for the next entries, or for the next tick.
+    var urgent: LogIndex = 0
+    /// Ticks since the last proposal.
+    var proposalElapsed = Raft.quietProposalTicks
+    /// Proposals that follow each other sooner form a series.
+    static let quietProposalTicks = 2
     var transfer: (to: NodeID, number: UInt64, elapsed: Int)?
     /// Whether this leader entered the joint configuration itself; see ``Fault/staysJoint``.
     var enteredJoint = false
@@ -141,8 +147,8 @@ package struct Raft: Sendable {
             return "\(mode), match \(known.match), next \(known.next)\(known.isWaiting ? ", waiting" : "")"
         }
     }
-    /// Whether an ``Effect/write(_:)`` waits for its answer.
-    package var isWriting: Bool { writing != nil }
+    /// Whether this member leads, and has entries that aren't durable here or not committed.
+    package var isReplicating: Bool { role == .leader && min(commit, written) < log.lastIndex }
     /// Bytes of entries in flight to all members.
     package var inflightBytes: Int { progress.values.reduce(0) { $0 + $1.inflightBytes } }
     /// The latest hard state, which may not be durable yet.
@@ -160,6 +166,7 @@ package struct Raft: Sendable {
         case .receive(let message): receive(message, &effects)
         case .lost(let peer): lost(peer)
         case .propose(let commands, let number): propose(commands, number, &effects)
+        case .announce: announce(upTo: log.lastIndex, &effects)
         case .change(let members, let number): change(members, number, &effects)
         case .read(let number): read(number, &effects)
         case .transfer(let to, let number): beginTransfer(to, number, &effects)

@@ -74,6 +74,7 @@ final class Follower: NodeService {
 
     /// Waits until a revision is in force. Returns false after a timeout.
     func wait(for revision: UInt64, seconds: Double) async -> Bool {
+        replica.hurry()
         let timeout = Mutex<Task<Void, Never>?>(nil)
         defer { timeout.withLock { $0?.cancel() } }
         return await withCheckedContinuation { continuation in

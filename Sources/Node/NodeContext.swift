@@ -64,11 +64,10 @@ final class NodeContext: Sendable {
             forwardQuestion: { events.post(.nameAsked($0)) }, onPortsWanted: { events.post(.portsWanted) },
             onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
         replica.onStart { events.post(.clusterChanged) }
-        replica.observe { applied in
-            // No entries: a snapshot replaced the whole state.
-            if applied.isEmpty || applied.contains(where: { !$0.objects.isEmpty }) { events.post(.topologyChanged) }
-            if applied.isEmpty || applied.contains(where: \.changesLeases) { events.post(.leasesChanged) }
-            if applied.isEmpty || applied.contains(where: \.changesCluster) { events.post(.clusterChanged) }
+        replica.observe { changes in
+            if changes.topology { events.post(.topologyChanged) }
+            if changes.leases { events.post(.leasesChanged) }
+            if changes.cluster { events.post(.clusterChanged) }
         }
     }
 

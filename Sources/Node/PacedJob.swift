@@ -18,16 +18,12 @@ final class PacedJob: Sendable {
         if isQueued.exchange(true, ordering: .acquiringAndReleasing) { return }
         thread.add { [self] in
             let due = pace.withLock { $0.due }
-            var hasRested = false
-            while monotonicNanoseconds() < due, !isUrgent() {
-                waker.wait(until: due)
-                hasRested = monotonicNanoseconds() >= due
-            }
+            while monotonicNanoseconds() < due, !isUrgent() { waker.wait(until: due) }
             _ = isQueued.exchange(false, ordering: .acquiringAndReleasing)
             let (began, used) = (monotonicNanoseconds(), threadProcessorNanoseconds())
             update()
             let (ended, computed) = (monotonicNanoseconds(), threadProcessorNanoseconds() - used)
-            pace.withLock { $0.ran(began..<ended, computing: computed, afterRest: hasRested) }
+            pace.withLock { $0.ran(began..<ended, computing: computed) }
         }
     }
 
@@ -42,14 +38,14 @@ struct Pace {
     /// The upper bound is the longest delay of an update.
     static let rests: ClosedRange<UInt64> = 5_000_000...50_000_000
     private(set) var due: UInt64 = 0
-    /// The start of the last run that didn't have to wait for the end of a rest.
+    /// Followers apply a series of changes once a tick, so a run this soon after a rest continues the series.
+    private static let gap: UInt64 = 10_000_000
+    /// The start of the first run of the current series.
     private var busySince: UInt64 = 0
 
-    /// - Parameters:
-    ///   - computing: the part of the run in which its thread had a processor. Otherwise it waited, as for packet threads.
-    ///   - afterRest: whether the run had to wait until it was due.
-    mutating func ran(_ run: Range<UInt64>, computing: UInt64, afterRest: Bool = false) {
-        if !afterRest { busySince = run.lowerBound }
+    /// - Parameter computing: the part of the run in which its thread had a processor. Otherwise it waited, as for packet threads.
+    mutating func ran(_ run: Range<UInt64>, computing: UInt64) {
+        if !(due..<due + Self.gap).contains(run.lowerBound) { busySince = run.lowerBound }
         let rest = max(3 * (run.upperBound - run.lowerBound), 9 * computing, (run.upperBound - busySince) / 8)
         due = run.upperBound + min(max(rest, Self.rests.lowerBound), Self.rests.upperBound)
     }

@@ -40,7 +40,7 @@ final class VXLANService: NodeService {
 
     /// Schedules an update, because the topology or interfaces changed.
     private func follow() {
-        let isWanted = !context.replica.state.topology.ports.vxlans.isEmpty
+        let isWanted = context.replica.withState { !$0.topology.ports.vxlans.isEmpty }
         guard isUsed.withLock({ $0 }) || isWanted else { return }
         updates.request { [self] in update() }
     }

@@ -61,7 +61,12 @@ package final class StateStore {
     func write(_ rows: [RowKey: [UInt8]?], of state: ClusterState) throws(StoreError) {
         do throws(SQLiteError) {
             try database.transaction { () throws(SQLiteError) in
-                if let meta = state.row(.meta) { try put.run(.integer(0), .text(""), .blob(meta)) }
+                // Entries don't report these two, since nearly each changes them.
+                for key in [RowKey.meta, .counters] {
+                    if let bytes = state.row(key) {
+                        try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
+                    }
+                }
                 for (key, bytes) in rows {
                     if let bytes {
                         try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))

@@ -198,6 +198,7 @@ final class SimulatedNode {
         if let command = request.command {
             asked[number] = request
             step(.propose([command.bytes], number: number), world)
+            if number % 4 == 0 { step(.announce, world) }
         } else {
             reading[number] = request
             step(.read(number: number), world)

@@ -70,6 +70,44 @@ private struct Member {
         #expect(member.raft.commit == 3, "with an entry of its own all before are committed")
     }
 
+    @Test func `a single commit is announced at once, one of a series with the next entries or tick`() {
+        var member = Member(of: 3)
+        member.elect()
+        let term = member.raft.status.term
+        var announced: [LogIndex] {
+            member.sent.compactMap { message in
+                guard message.to == NodeID(2) else { return nil }
+                return switch message.body {
+                case .heartbeat(let commit, _), .append(_, _, let commit): commit
+                default: nil
+                }
+            }
+        }
+        func commit(_ index: LogIndex) {
+            member.step(.propose([[1]], number: index))
+            member.receive(2, term: term, .appended(index))
+            #expect(member.raft.commit == index)
+        }
+        member.receive(2, term: term, .appended(2))
+        commit(3)
+        #expect(announced == [3])
+        commit(4)
+        #expect(announced.isEmpty)
+        member.step(.propose([[1]], number: 5))
+        #expect(announced == [4] && member.raft.isReplicating)
+        member.receive(2, term: term, .appended(5))
+        #expect(announced.isEmpty && !member.raft.isReplicating)
+        member.step(.tick)
+        #expect(announced == [5])
+        commit(6)
+        #expect(announced.isEmpty)
+        member.step(.announce)
+        #expect(announced == [6], "somebody waits")
+        for _ in 0..<2 { member.step(.tick) }
+        commit(7)
+        #expect(announced == [7], "the series has ended")
+    }
+
     @Test func `voters are settled only when the old majority is needed no more`() {
         var member = Member(of: 3)
         member.elect()

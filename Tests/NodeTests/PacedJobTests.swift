@@ -19,14 +19,18 @@ import Testing
 
     @Test func theRestGrowsInAStormAndIsShortAgainAfterIt() {
         var (pace, now, rests) = (Pace(), 1000 * Self.millisecond, [UInt64]())
-        for number in 0..<40 {
-            pace.ran(now..<now, computing: 0, afterRest: number > 0)
+        for _ in 0..<40 {
+            pace.ran(now..<now, computing: 0)
             rests.append((pace.due - now) / Self.millisecond)
             now = pace.due
         }
         #expect(rests.prefix(8).allSatisfy { $0 == 5 } && rests == rests.sorted() && rests.last == 50)
-        pace.ran(now + 1..<now + 1, computing: 0)
-        #expect(pace.due == now + 1 + 5 * Self.millisecond)
+        now += 9 * Self.millisecond
+        pace.ran(now..<now, computing: 0)
+        #expect(pace.due == now + 50 * Self.millisecond)
+        now = pace.due + 10 * Self.millisecond
+        pace.ran(now..<now, computing: 0)
+        #expect(pace.due == now + 5 * Self.millisecond)
     }
 
     @Test func requestsDuringARunShareExactlyOneMore() throws {

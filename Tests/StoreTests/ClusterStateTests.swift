@@ -153,6 +153,8 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
         for index in UInt64(1)...1500 {
             for row in try state.apply(entry(index, changes.next(state))).rows { rows[row.key] = row.bytes }
         }
+        // The store writes this one with every batch.
+        rows[.counters] = state.row(.counters)
         var copy = ClusterState()
         for (key, bytes) in rows { try copy.take(code: key.code, bytes) }
         #expect(copy.digest == state.digest, "seed \(seed)")

@@ -23,6 +23,32 @@ import Topology
         await cluster.stopAll()
     }
 
+    @Test func `followers read acknowledged changes of a series, and get its end`() async throws {
+        let cluster = try await TestCluster.of(3)
+        let leader = try await cluster.leader()
+        let others = cluster.running.filter { $0.id != leader.id }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for client in 0..<16 {
+                group.addTask {
+                    for number in 0..<20 {
+                        guard case .done(let revision) = try await leader.submit([bridge("b\(client)-\(number)")])
+                        else {
+                            Issue.record("refused")
+                            continue
+                        }
+                        guard client == 0 else { continue }
+                        try await others[0].barrier()
+                        #expect(others[0].state.topology.revision >= revision)
+                    }
+                }
+            }
+            try await group.waitForAll()
+        }
+        try await cluster.wait("all on the other follower") { others[1].state.topology.bridges.count == 320 }
+        #expect(others[1].state.digest == leader.state.digest)
+        await cluster.stopAll()
+    }
+
     @Test func `a lost leader is replaced, and what was begun is done once`() async throws {
         let cluster = try await TestCluster.of(3)
         let leader = try await cluster.leader()

@@ -9,7 +9,7 @@ extension Replica {
         switch effect {
         case .write(let write): perform(write)
         case .send(let message): send(message)
-        case .apply(let entries): stateApplier.apply(entries)
+        case .apply(let entries): committed += entries
         case .accepted(let number, _): accepted(number)
         case .refused(let number, let refusal): refused(number, refusal)
         case .readable(let number, let index): isReadable(number, index)
@@ -50,11 +50,13 @@ extension Replica {
     }
 
     private func perform(_ write: Write) {
+        // The log's thread may take this processor at once, and other members have the longer way.
+        transport.flush()
         logWriter.write(write) { [self] error in
             if let error { return halt("\(error)") }
             loop.execute { [self] in
                 step(.written(write.number))
-                proposeBatch()
+                proposeAfterRound()
             }
         }
     }
@@ -80,7 +82,7 @@ extension Replica {
                     if let problem { return halt(problem) }
                     logWriter.install(info) { [self] error in
                         if let error { return halt("\(error)") }
-                        for observer in observers.withLock({ $0 }) { observer([]) }
+                        notify(.all)
                         loop.execute { [self] in
                             step(.installed(info))
                             follow(state)

@@ -7,8 +7,9 @@ import TLS
 import Topology
 import Wire
 
-/// A change of this node that waits for its answer.
+/// A change of this node that waits for its answer. Once it has that, the loop drops it at its next tick.
 struct Submission {
+    var serial: UInt64
     var bytes: [UInt8]
     var answer: AnswerSlot
     var deadline: NIODeadline
@@ -63,6 +64,8 @@ final class AnswerSlot: Sendable {
         }
         continuation?.resume(with: result)
     }
+
+    var isAnswered: Bool { state.withLock { if case .full = $0 { true } else { false } } }
 
     func fail(_ refusal: StoreRefusal) { put(.failure(refusal)) }
 }
@@ -125,13 +128,11 @@ extension Replica {
         }
         let answer = AnswerSlot()
         answers.withLock { $0[session.serial] = answer }
-        loop.execute { [self] in
-            if let stopReason { return answer.fail(.stopped(stopReason)) }
-            if let full = alarms["disk"] {
-                return answer.fail(.refused(full, "free some space, then try again"))
-            }
-            submissions[session.serial] = Submission(bytes: bytes, answer: answer, deadline: .now() + timeout)
-            sendToLeader(session.serial)
+        let submission = Submission(serial: session.serial, bytes: bytes, answer: answer, deadline: .now() + timeout)
+        if inbox.withLock({ $0.add(submission) }) {
+            // Other tasks that are ready to submit join the same round.
+            await Task.yield()
+            if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } }
         }
         defer { forget(session.serial) }
         return try await answer.take()
@@ -160,6 +161,7 @@ extension Replica {
     /// Sends a change to the leader, if there is one.
     func sendToLeader(_ serial: UInt64) {
         guard var submission = submissions[serial], let leader = raft.status.leader else { return }
+        if submission.answer.isAnswered { return submissions[serial] = nil }
         submission.tried = .now()
         submission.isHanded = true
         submission.tries += 1
@@ -185,25 +187,6 @@ extension Replica {
             return transport.send(.refusal(number: number, .unsupportedCommand), to: node, .urgent)
         }
         enqueue(bytes, .remote(node, number))
-    }
-
-    /// Proposals that arrive together are appended to the log together. So are those that arrive during a write: they would wait
-    /// for it anyway, and then share their messages, too. They wait for a tick at most, because others can commit without this disk.
-    func enqueue(_ bytes: [UInt8], _ origin: Origin) {
-        guard mayLog(bytes) else { return refused([origin], .unsupportedCommand) }
-        batch.append((bytes, origin))
-        guard batch.count == 1 else { return }
-        loop.execute { [self] in if raft.isWriting { wakeAtNextTick() } else { proposeBatch() } }
-    }
-
-    func proposeBatch() {
-        guard !batch.isEmpty else { return }
-        let all = batch
-        batch = []
-        let number = nextNumber
-        nextNumber += 1
-        proposed[number] = all.map(\.origin)
-        step(.propose(all.map(\.bytes), number: number))
     }
 
     func accepted(_ number: UInt64) { proposed[number] = nil }
@@ -267,7 +250,9 @@ extension Replica {
     func tickSubmissions() {
         let now = NIODeadline.now()
         for (serial, submission) in submissions {
-            if now >= submission.deadline {
+            if submission.answer.isAnswered {
+                submissions[serial] = nil
+            } else if now >= submission.deadline {
                 submissions[serial] = nil
                 submission.answer.fail(submission.isHanded ? .unknownOutcome : .noQuorum(whyNoLeader))
             } else if submission.tried.map({ now - $0 > Replica.patience }) ?? false {
@@ -306,14 +291,21 @@ extension Replica {
     }
 
     /// Answers on the state's thread, which saves a switch to the loop. Changes of the cluster and expired sessions are left
-    /// out: the loop must process them before the answer.
-    func answerAtOnce(_ applied: [Applied]) {
+    /// out: the loop must process them before the answer. Returns whether there were none.
+    func answerAtOnce(_ applied: [Applied]) -> Bool {
+        var isComplete = !applied.contains { $0.changesCluster }
+        let own = serials.withLock { $0.clients }
         for one in applied where !one.changesCluster {
-            guard let session = one.session, let outcome = one.outcome, isOwn(session.client) else { continue }
-            if case .failed(.sessionExpired, _) = outcome { continue }
+            guard let session = one.session, let outcome = one.outcome, own.contains(session.client) else { continue }
+            if case .failed(.sessionExpired, _) = outcome {
+                isComplete = false
+                continue
+            }
+            serials.withLock { if $0.clients.last == session.client { $0.isKnown = true } }
             let answer = answers.withLock { $0[session.serial] }
             answer?.put(.success(Answer(outcome: outcome, isOnlyTry: true)))
         }
+        return isComplete
     }
 
     func answered(_ session: Transaction.SessionID, _ outcome: Outcome) {
@@ -331,7 +323,9 @@ extension Replica {
 
     /// Fails everything that waits.
     func failWaiting(_ refusal: StoreRefusal) {
-        for submission in submissions.values { submission.answer.fail(refusal) }
+        for submission in submissions.values + inbox.withLock({ $0.take() }) {
+            submission.answer.fail(refusal)
+        }
         for barrier in Array(barriers.values) + waitingBarriers + readable.map(\.barrier) {
             barrier.promise.fail(refusal)
         }
@@ -371,12 +365,13 @@ extension Replica {
 
     func isReadable(_ number: UInt64, _ index: LogIndex) {
         guard let barrier = barriers.removeValue(forKey: number) else { return }
+        hasReaders.store(true, ordering: .sequentiallyConsistent)
         if stateApplier.applied >= index { return barrier.promise.succeed() }
         readable.append((index, barrier))
     }
 
     func answerBarriers(_ applied: LogIndex) {
-        guard !readable.isEmpty else { return }
+        defer { if readable.isEmpty { hasReaders.store(false, ordering: .sequentiallyConsistent) } }
         readable.removeAll { waiting in
             guard waiting.index <= applied else { return false }
             waiting.barrier.promise.succeed()

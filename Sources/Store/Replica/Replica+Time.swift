@@ -40,9 +40,21 @@ extension Replica {
 
     private func take(_ input: Input) {
         guard stopReason == nil else { return }
+        // In a series of changes, a follower for which nobody waits applies the entries of a whole tick together.
+        let mayWait = input.isOfSeries && raft.status.role == .follower && submissions.isEmpty && readable.isEmpty
+        if !mayWait { applyCommitted() }
         var effects: [Effect] = []
         raft.step(input, &effects)
-        for effect in effects { perform(effect) }
+        for effect in effects {
+            perform(effect)
+            if !mayWait { applyCommitted() }
+        }
+    }
+
+    private func applyCommitted() {
+        guard !committed.isEmpty else { return }
+        stateApplier.apply(committed)
+        committed = []
     }
 
     private func countTicks() {
@@ -81,6 +93,15 @@ extension Replica {
 }
 
 extension Input {
+    /// Whether commits that this input brings are followed by more entries. The commit of a single change comes by a heartbeat.
+    fileprivate var isOfSeries: Bool {
+        switch self {
+        case .written: true
+        case .receive(let message): if case .append = message.body { true } else { false }
+        default: false
+        }
+    }
+
     /// Whether the input only shows that a member is alive.
     fileprivate var isHeartbeat: Bool {
         guard case .receive(let message) = self else { return false }

@@ -61,6 +61,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     /// Starts at a random number, so that an answer to an earlier run isn't taken for one to this run.
     var nextNumber = Cryptography.randomID() >> 16
     var batch: [(bytes: [UInt8], origin: Origin)] = []
+    /// Whether ``inbox`` or ``batch`` may hold changes that wait for the end of a round of replication.
+    var isGathering = false
+    /// Entries that wait to be applied together with later ones.
+    var committed: [Entry] = []
     var lastHeartbeatAnswer: (message: Message, sent: NIODeadline)?
     var proposed: [UInt64: [Origin]] = [:]
     var submissions: [UInt64: Submission] = [:]
@@ -88,7 +92,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let serials = Mutex(Serials())
     /// Receivers of the answers to this node's changes, by serial.
     let answers = Mutex<[UInt64: AnswerSlot]>([:])
-    let observers = Mutex<[@Sendable ([Applied]) -> Void]>([])
+    let inbox = Mutex(Inbox())
+    /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
+    let hasReaders = Atomic(false)
+    let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
     private let leadership = Mutex<Status>(Status(role: .follower, term: 0, leader: nil))
 
     /// The node that made a proposal.
@@ -175,13 +182,20 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         stateApplier.connect(
             .init(
                 done: { [self] applied in
-                    for observer in observers.withLock({ $0 }) { observer(applied) }
-                    answerAtOnce(applied)
-                    loop.execute { [self] in self.applied(applied) }
+                    // Observers of the topology only wake threads, which clients needn't wait for.
+                    let changes = StateChanges(applied)
+                    if changes.cluster { notify(changes) }
+                    if !answerAtOnce(applied) || hasReaders.load(ordering: .sequentiallyConsistent) {
+                        loop.execute { [self] in self.applied(applied) }
+                    }
+                    if !changes.cluster { notify(changes) }
                 },
                 durable: { [self] index in loop.execute { [self] in step(.compact(index)) } },
                 failed: { [self] reason in halt(reason) }))
-        transport.onMessage = { [unowned self] message in step(.receive(message)) }
+        transport.onMessage = { [unowned self] message in
+            step(.receive(message))
+            proposeAfterRound()
+        }
         transport.onProposal = { [unowned self] node, number, bytes in enqueue(remote: bytes, node, number) }
         transport.onRefusal = { [unowned self] number, refusal in refused([.local(number)], refusal) }
         transport.onLost = { [unowned self] node in step(.lost(node)) }
@@ -226,17 +240,25 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     /// The latest state that this node has applied.
     package var state: ClusterState { stateApplier.state }
+    /// Looks something up in that state, without the cost of a copy. No entry is applied meanwhile, so `body` must be brief.
+    package func withState<Result: Sendable>(_ body: (borrowing ClusterState) -> Result) -> Result {
+        stateApplier.withState(body)
+    }
     /// The latest changes of the topology.
     package var history: History { stateApplier.history }
     /// Role, term and leader.
     package var agreement: Status { leadership.withLock { $0 } }
     package var id: NodeID { configuration.identity.node }
 
-    /// Calls `body` with applied entries, in order, on the state's thread. `body` must not block. An empty list means that a
-    /// snapshot replaced the whole state.
-    package func observe(_ body: @escaping @Sendable ([Applied]) -> Void) {
+    /// Calls `body` after the state has changed, on the thread that changed it. `body` must not block.
+    package func observe(_ body: @escaping @Sendable (StateChanges) -> Void) {
         observers.withLock { $0.append(body) }
     }
+
+    func notify(_ changes: StateChanges) { for observer in observers.withLock({ $0 }) { observer(changes) } }
+
+    /// Somebody waits until all nodes have the changes so far. In a series of changes, that may otherwise take two ticks longer.
+    package func hurry() { loop.execute { [self] in step(.announce) } }
 
     /// The latest start number of each node that has connected.
     package var starts: [NodeID: UInt64] { transport.starts.withLock { $0 } }
@@ -327,7 +349,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     }
 
     private func applied(_ applied: [Applied]) {
-        if applied.contains(where: \.changesCluster) { follow(stateApplier.state) }
+        if applied.contains(where: { $0.changesCluster }) { follow(stateApplier.state) }
         for one in applied {
             guard let session = one.session, let outcome = one.outcome, isOwn(session.client) else { continue }
             answered(session, outcome)

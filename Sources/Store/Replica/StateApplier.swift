@@ -68,8 +68,12 @@ final class StateApplier: Sendable {
 
     var state: ClusterState { current.withLock { $0 } }
 
+    func withState<Result: Sendable>(_ body: (borrowing ClusterState) -> Result) -> Result {
+        current.withLock { body($0) }
+    }
+
     /// The last applied entry. Never blocks.
-    var applied: LogIndex { appliedIndex.load(ordering: .acquiring) }
+    var applied: LogIndex { appliedIndex.load(ordering: .sequentiallyConsistent) }
 
     /// Calls `body` with the state, on the thread that applies entries.
     func read(_ body: @escaping @Sendable (ClusterState) -> Void) {
@@ -122,7 +126,8 @@ final class StateApplier: Sendable {
                     if entry.index % StateApplier.digestInterval == 0 { note(entry.index, state.digest) }
                     return result
                 }
-                appliedIndex.store(entry.index, ordering: .releasing)
+                // Either a new reader sees this index, or `done` sees the reader.
+                appliedIndex.store(entry.index, ordering: .sequentiallyConsistent)
                 for row in result.rows { store.dirty.note(row) }
                 if !result.objects.isEmpty {
                     changes.append(HistoryEntry(revision: entry.index, changes: result.objects))

@@ -17,7 +17,9 @@ package struct Applied: Sendable {
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
     /// Whether block leases changed.
-    package var changesLeases: Bool { rows.contains { if case .lease = $0.key { true } else { false } } }
+    package var changesLeases: Bool {
+        rows.contains { if case .lease = $0.key { true } else { false } }
+    }
 
     struct Row: Sendable {
         let key: RowKey
@@ -70,11 +72,11 @@ extension ClusterState {
             return
         case .new: break
         }
-        var change = Change(self)
+        var change = begin(transaction)
         let outcome: Outcome
         if let failure = attempt(transaction, at: index, &change) {
             undo(change)
-            change = Change(self)
+            change.rows.removeAll()
             outcome = failure
         } else {
             note(&change, at: index, &applied)
@@ -88,12 +90,13 @@ extension ClusterState {
 
     /// The undo record of a transaction.
     struct Change {
-        var objects: [ObjectKey: ObjectChange] = [:]
+        var objects = [ObjectKey: ObjectChange]()
         /// Other rows, with their bytes.
-        var rows: [RowKey: [UInt8]?] = [:]
+        var rows = [RowKey: [UInt8]?]()
         var changesCluster: Bool { !rows.isEmpty }
-        // Small state, saved whole: a copy costs only a reference until it changes.
-        let before: Small
+        let nextTunnelKey: UInt32
+        /// Small state, saved whole: a copy costs only a reference until it changes. `nil` if it can't change.
+        let before: Small?
 
         struct Small {
             var cluster: ClusterRecord?
@@ -104,18 +107,19 @@ extension ClusterState {
             var keys: [String: AccessKey]
             var leases: [String: [Lease]]
             var stateKeys: [UInt8: StateKeyRecord]
-            var nextTunnelKey: UInt32
-            var revision: UInt64
             var format: UInt8
         }
+    }
 
-        init(_ state: ClusterState) {
-            before = Small(
-                cluster: state.cluster, nodes: state.nodes, removed: state.removed, tokens: state.tokens,
-                authorities: state.authorities, keys: state.keys, leases: state.leases,
-                stateKeys: state.stateKeys,
-                nextTunnelKey: state.nextTunnelKey, revision: state.topology.revision, format: state.format)
-        }
+    private func begin(_ transaction: Transaction) -> Change {
+        let onlyPuts = transaction.operations.allSatisfy { if case .put = $0 { true } else { false } }
+        return Change(
+            nextTunnelKey: nextTunnelKey,
+            before: onlyPuts
+                ? nil
+                : Change.Small(
+                    cluster: cluster, nodes: nodes, removed: removed, tokens: tokens, authorities: authorities,
+                    keys: keys, leases: leases, stateKeys: stateKeys, format: format))
     }
 
     /// Sets an object and records its old value.
@@ -146,11 +150,11 @@ extension ClusterState {
             topology[key] = object.before
             hold(object.before)
         }
-        let small = change.before
+        nextTunnelKey = change.nextTunnelKey
+        guard let small = change.before else { return }
         (cluster, nodes, removed, tokens) = (small.cluster, small.nodes, small.removed, small.tokens)
         (authorities, keys, leases) = (small.authorities, small.keys, small.leases)
         stateKeys = small.stateKeys
-        nextTunnelKey = small.nextTunnelKey
         format = small.format
     }
 
@@ -185,7 +189,7 @@ extension ClusterState {
         if !change.objects.isEmpty { topology.revision = index }
         for (key, changed) in change.objects {
             let old = versions[key]
-            if let old { digest.subtract(old.hash) }
+            if let old { sum.subtract(old.hash) }
             let row = RowKey.object(key)
             guard let object = changed.after else {
                 versions[key] = nil
@@ -197,17 +201,11 @@ extension ClusterState {
             let bytes = ClusterState.row(object, version)
             let hash = StateDigest(of: bytes, named: row)
             versions[key] = Stamp(version: version, hash: hash)
-            digest.add(hash)
+            sum.add(hash)
             applied.objects.append(.init(key: key, object: object, created: version.created))
             applied.rows.append(.init(row, bytes))
         }
         if applied.objects.count > 1 { applied.objects.sort { $0.key < $1.key } }
-        if nextTunnelKey != change.before.nextTunnelKey || topology.revision != change.before.revision {
-            var old = ByteWriter()
-            let isFirst = change.before.nextTunnelKey == TunnelKeys.first && change.before.revision == 0
-            ClusterState.counters(change.before.nextTunnelKey, change.before.revision, &old)
-            swap(.counters, isFirst ? nil : old.bytes, &applied)
-        }
         for (key, old) in change.rows { swap(key, old, &applied) }
     }
 
@@ -215,8 +213,8 @@ extension ClusterState {
     private mutating func swap(_ key: RowKey, _ old: [UInt8]?, _ applied: inout Applied) {
         let new = row(key)
         guard new != old else { return }
-        if let old { digest.subtract(StateDigest(of: old, named: key)) }
-        if let new { digest.add(StateDigest(of: new, named: key)) }
+        if let old { sum.subtract(StateDigest(of: old, named: key)) }
+        if let new { sum.add(StateDigest(of: new, named: key)) }
         applied.rows.append(.init(key, new))
     }
 
@@ -225,25 +223,28 @@ extension ClusterState {
         _ outcome: Outcome, of id: Transaction.SessionID, at index: LogIndex, _ applied: inout Applied
     ) {
         guard id.client != 0 else { return }
-        let before = row(.session(id.client))
-        var session = sessions.clients[id.client] ?? .init(floor: 0, answers: [], used: index)
-        sessions.clients[id.client] = nil
+        var known = sessions.clients.removeValue(forKey: id.client)
+        let (name, isNew) = (RowKey.session(id.client), known == nil)
+        var session = known.take() ?? .init(floor: 0, answers: [], used: index)
+        if !isNew { sum.subtract(StateDigest(of: ClusterState.row(id.client, session), named: name)) }
         session.floor = max(session.floor, id.floor)
         session.used = index
         while let known = session.answers.first, known.serial < session.floor {
             session.answers.removeFirst()
             let key = RowKey.answer(id.client, known.serial)
-            digest.subtract(StateDigest(of: ClusterState.row(id.client, known.serial, known.outcome), named: key))
+            sum.subtract(StateDigest(of: ClusterState.row(id.client, known.serial, known.outcome), named: key))
             applied.rows.append(.init(key, nil))
         }
         session.answers.insert((id.serial, outcome), at: session.place(of: id.serial))
         sessions.clients[id.client] = session
         let key = RowKey.answer(id.client, id.serial)
         let bytes = ClusterState.row(id.client, id.serial, outcome)
-        digest.add(StateDigest(of: bytes, named: key))
+        sum.add(StateDigest(of: bytes, named: key))
         applied.rows.append(.init(key, bytes))
-        swap(.session(id.client), before, &applied)
-        if before == nil { forgetOldest(&applied) }
+        let row = ClusterState.row(id.client, session)
+        sum.add(StateDigest(of: row, named: name))
+        applied.rows.append(.init(name, row))
+        if isNew { forgetOldest(&applied) }
     }
 
     private mutating func forgetOldest(_ applied: inout Applied) {
@@ -253,7 +254,7 @@ extension ClusterState {
         else { return }
         for answer in session.answers {
             let key = RowKey.answer(oldest, answer.serial)
-            digest.subtract(StateDigest(of: ClusterState.row(oldest, answer.serial, answer.outcome), named: key))
+            sum.subtract(StateDigest(of: ClusterState.row(oldest, answer.serial, answer.outcome), named: key))
             applied.rows.append(.init(key, nil))
         }
         let bytes = row(.session(oldest))

@@ -39,8 +39,8 @@ extension ClusterState {
         for other in nodes.values where other.id != node.id {
             state.removed[other.id] = RemovedNode(id: other.id, name: other.name, at: node.joined)
         }
-        for key in state.rowKeys where key != .meta {
-            if let row = state.row(key) { state.digest.add(StateDigest(of: row, named: key)) }
+        for key in state.rowKeys where key.isInSum {
+            if let row = state.row(key) { state.sum.add(StateDigest(of: row, named: key)) }
         }
         return state
     }

@@ -21,6 +21,9 @@ enum RowKey: Hashable, Sendable {
     /// A stored answer to a client.
     case answer(UInt64, UInt64)
 
+    /// See ``ClusterState/sum``.
+    var isInSum: Bool { self != .meta && self != .counters }
+
     /// The kind, as in the database.
     var code: UInt8 {
         switch self {
@@ -60,7 +63,7 @@ enum RowKey: Hashable, Sendable {
         case .meta, .counters, .cluster: break
         case .object(let key):
             hasher.add(UInt64(key.kind.code))
-            for part in key.parts { hasher.add(part) }
+            for index in 0..<key.kind.naming.rawValue { hasher.add(key.part(index)) }
         case .node(let id), .removed(let id): hasher.add(id.value)
         case .session(let client): hasher.add(client)
         case .stateKey(let number): hasher.add(UInt64(number))
@@ -87,8 +90,8 @@ extension ClusterState {
         case .counters:
             // The initial state omits this row; otherwise it would differ after saving and loading.
             guard nextTunnelKey != TunnelKeys.first || topology.revision != 0 else { return nil }
-            out = ByteWriter()
-            ClusterState.counters(nextTunnelKey, topology.revision, &out)
+            out.number(nextTunnelKey)
+            out.number(topology.revision)
         case .cluster:
             guard let cluster else { return nil }
             out.cluster(cluster)
@@ -114,10 +117,7 @@ extension ClusterState {
             guard let key = keys[name] else { return nil }
             out.key(key)
         case .session(let client):
-            guard let session = sessions.clients[client] else { return nil }
-            out.number(client)
-            out.count(session.floor)
-            out.count(session.used)
+            return sessions.clients[client].map { ClusterState.row(client, $0) }
         case .answer(let client, let serial):
             guard let outcome = sessions.answer(client, serial) else { return nil }
             return ClusterState.row(client, serial, outcome)
@@ -135,10 +135,13 @@ extension ClusterState {
         return out.bytes
     }
 
-    static func counters(_ nextTunnelKey: UInt32, _ revision: UInt64, _ out: inout ByteWriter) {
+    static func row(_ client: UInt64, _ session: SessionTable.Session) -> [UInt8] {
+        var out = ByteWriter()
         out.number(rowFormat)
-        out.number(nextTunnelKey)
-        out.number(revision)
+        out.number(client)
+        out.count(session.floor)
+        out.count(session.used)
+        return out.bytes
     }
 
     static func row(_ object: TopologyObject, _ version: Version) -> [UInt8] {
@@ -212,7 +215,7 @@ extension ClusterState {
             topology[name] = object
             versions[name] = Stamp(version: version, hash: hash)
             hold(object)
-            digest.add(hash)
+            sum.add(hash)
             return try reader.finish()
         case 4:
             let node = try reader.node()
@@ -249,7 +252,7 @@ extension ClusterState {
         default: throw MalformedBytes("a row of kind \(code), which a later version wrote")
         }
         try reader.finish()
-        if key != .meta { digest.add(StateDigest(of: bytes, named: key)) }
+        if key.isInSum { sum.add(StateDigest(of: bytes, named: key)) }
     }
 
     private mutating func takeAnswer(_ reader: inout ByteReader) throws(MalformedBytes) -> RowKey {

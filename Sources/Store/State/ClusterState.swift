@@ -40,8 +40,15 @@ package struct ClusterState: Sendable {
     /// port must not reach another port.
     var nextTunnelKey = TunnelKeys.first
     var takenTunnelKeys = TreeSet<UInt32>()
+    /// The digest without the counters. Nearly every entry changes them, so they are added only when needed.
+    var sum = StateDigest()
+
     /// Sum over all rows. Two nodes that applied the same entry have the same digest; otherwise a node raises an alarm.
-    package internal(set) var digest = StateDigest()
+    package var digest: StateDigest {
+        var digest = sum
+        if let counters = row(.counters) { digest.add(StateDigest(of: counters, named: .counters)) }
+        return digest
+    }
 
     package init() {}
 

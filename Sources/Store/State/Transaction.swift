@@ -25,8 +25,10 @@ package struct Transaction: Sendable, Equatable {
 
     /// The oldest format that can hold the command.
     package var format: UInt8 {
-        let kinds = preconditions.map { if case .revision(let key, _) = $0 { key.kind.since } else { 0 as UInt8 } }
-        return (operations.map(\.format) + kinds).reduce(Transaction.firstFormat, max)
+        var format = Transaction.firstFormat
+        for case .revision(let key, _) in preconditions { format = max(format, key.kind.since) }
+        for operation in operations { format = max(format, operation.format) }
+        return format
     }
 
     static func format(of bytes: [UInt8]) -> UInt8 { bytes.first ?? .max }
@@ -136,7 +138,9 @@ extension Transaction {
         out.count(session.serial)
         out.count(session.floor)
         out.number(UInt64(bitPattern: time))
-        out.list(preconditions) { out, condition in
+        // Loops, because `list` would run unspecialized.
+        out.count(preconditions.count)
+        for condition in preconditions {
             switch condition {
             case .revision(let key, let revision):
                 out.number(UInt8(1))
@@ -147,7 +151,8 @@ extension Transaction {
                 out.count(revision)
             }
         }
-        out.list(operations) { $1.encode(&$0) }
+        out.count(operations.count)
+        for operation in operations { operation.encode(&out) }
         return out.bytes
     }
 
@@ -163,14 +168,16 @@ extension Transaction {
         session = SessionID(
             client: try reader.number(), serial: try reader.longCount(), floor: try reader.longCount())
         time = Int64(bitPattern: try reader.number())
-        preconditions = try reader.list { reader throws(MalformedBytes) in
+        preconditions = []
+        for _ in 0..<(try reader.count()) {
             switch try reader.number(UInt8.self) {
-            case 1: return .revision(try ObjectKey(from: &reader), try reader.longCount())
-            case 2: return .topology(try reader.longCount())
+            case 1: preconditions.append(.revision(try ObjectKey(from: &reader), try reader.longCount()))
+            case 2: preconditions.append(.topology(try reader.longCount()))
             case let code: throw MalformedBytes("a precondition of kind \(code), which a later version wrote")
             }
         }
-        operations = try reader.list { reader throws(MalformedBytes) in try Operation(from: &reader) }
+        operations = []
+        for _ in 0..<(try reader.count()) { operations.append(try Operation(from: &reader)) }
         try reader.finish()
     }
 }

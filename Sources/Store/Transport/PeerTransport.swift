@@ -163,10 +163,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         isFlushing = true
         loop.execute { [self] in
             isFlushing = false
-            let links = toFlush
-            toFlush.removeAll(keepingCapacity: true)
-            for link in links { link.flush() }
+            flush()
         }
+    }
+
+    func flush() {
+        while let link = toFlush.popLast() { link.flush() }
     }
 
     /// The delay before the next attempt. It grows with each failure, and is random so that nodes don't return all at once.
