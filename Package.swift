@@ -88,6 +88,14 @@ let package = Package(
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
+        // ... and how requests arrive.
+        room(
+            "HTTP",
+            [
+                "Wire", "Linux", "TLS", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
+            ], compact),
+
         // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
         room(
             "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")],
@@ -150,6 +158,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
+                "HTTP",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import HTTP
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -12,8 +13,8 @@ package final class APIServer: Sendable {
     /// Maximum number of open connections, for the socket and the TLS address each.
     private static let connectionLimit = 1024
     private let node: any NodeInterface
-    /// Never shut down: late responses still need it.
-    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    /// Never shut down: late responses still need it. With one thread, requests would be slower than the consensus.
+    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
     private let tls: Mutex<TLSContext>
     private let servers = Mutex<[HTTPServer]>([])
 
@@ -40,7 +41,7 @@ package final class APIServer: Sendable {
             if let certificate, let client = ClientIdentity(certificate) {
                 clients.withLock { $0[client.name] = certificate }
             }
-            return try APIServer.identify(headers, certificate, node.replica.state)
+            return try APIServer.identify(headers, certificate, node.replica)
         }
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
     }
@@ -61,7 +62,7 @@ package final class APIServer: Sendable {
 
     /// Identifies the caller by API key or client certificate.
     private static func identify(
-        _ headers: HTTPHeaders, _ certificate: Certificate?, _ state: ClusterState
+        _ headers: HTTPHeaders, _ certificate: Certificate?, _ replica: Replica
     ) throws(APIError) -> Caller {
         // OpenStack's clients have a field of their own.
         if let header = headers.first(name: "authorization")
@@ -69,13 +70,14 @@ package final class APIServer: Sendable {
         {
             let parts = header.pieces(between: " ").filter { !$0.isEmpty }
             guard parts.count == 2, parts[0].lowercased() == "bearer",
-                let caller = AccessKeys.caller(parts[1], state)
+                let caller = AccessKeys.caller(parts[1], replica)
             else {
                 throw APIError(401, "unauthorized", "Not authenticated", "the key is invalid or has expired")
             }
             return caller
         }
         guard let certificate else { return Caller(name: "you", role: nil) }
+        let state = replica.state
         if let peer = PeerIdentity(certificate) {
             // A removed node still has its certificate, but must not get access.
             let isMember = peer.cluster == state.cluster?.id && state.nodes[peer.node] != nil
@@ -93,11 +95,11 @@ package final class APIServer: Sendable {
 package enum AccessKeys {
     package static func text(name: String, secret: [UInt8]) -> String { "selvage.\(name).\(hexadecimal(secret))" }
 
-    static func caller(_ text: String, _ state: ClusterState) -> Caller? {
+    static func caller(_ text: String, _ replica: Replica) -> Caller? {
         let parts = text.pieces(between: ".")
         guard parts.count >= 3, parts[0] == "selvage" else { return nil }
         let name = parts.count == 3 ? parts[1] : parts[1..<parts.count - 1].joined(separator: ".")
-        guard let key = state.keys[name], let secret = parts[parts.count - 1].hexadecimalBytes,
+        guard let key = replica.withState({ $0.keys[name] }), let secret = parts[parts.count - 1].hexadecimalBytes,
             Cryptography.areEqual(Cryptography.sha256(secret), key.secretHash),
             key.expires == 0 || key.expires > wallClock()
         else { return nil }

@@ -11,7 +11,12 @@ extension Call {
     func reading<T>(_ body: (Reading) -> T) throws(APIError) -> T {
         let reading = Reading(.api)
         let result = body(reading)
-        if reading.mistakes.isEmpty { return result }
+        try check(reading)
+        return result
+    }
+
+    private func check(_ reading: Reading) throws(APIError) {
+        if reading.mistakes.isEmpty { return }
         throw APIError(
             .invalid,
             reading.mistakes.prefix(ManifestLimits.mistakes).map { Problem($0.object, $0.reason, remedy: $0.remedy) })
@@ -20,9 +25,9 @@ extension Call {
     /// Reads an object that is to replace the current one, and checks that the caller may do so.
     func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
         try mayWrite(key.tenant)
-        var object = try reading {
-            TopologyObject(key, from: value, $0, in: topology, besides: key.kind.ignoredKeys)
-        }
+        let reading = Reading(.api)
+        var object = TopologyObject(key, from: value, reading, in: topology, besides: key.kind.ignoredKeys)
+        try check(reading)
         let old = topology[key]
         object.keepSecrets(of: old)
         object.keepRecords(of: old, isMoving: try flag("moves"))
@@ -33,7 +38,7 @@ extension Call {
     /// Checks that the caller may replace an object, or with `nil` delete it.
     func mayChange(_ key: ObjectKey, to object: TopologyObject?, _ topology: Topology) throws(APIError) {
         try mayWrite(key.tenant)
-        if caller.tenant == nil, let secret = object?.content.hiddenSecret, topology[key]?.content.hiddenSecret == nil {
+        if caller.tenant == nil, let secret = object?.hiddenSecret, topology[key]?.hiddenSecret == nil {
             throw .invalid(
                 key.label, "\(secret) is hidden, as in the export of a tenant or viewer",
                 "write the real one, or export as an operator")

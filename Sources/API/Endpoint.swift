@@ -1,6 +1,7 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
 import FoundationEssentials
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 import NIOCore
 import Store
 import Topology
@@ -16,8 +17,7 @@ struct Caller: Sendable {
 /// A parsed request.
 struct Call: Sendable {
     var caller: Caller
-    /// Parts of the path by name.
-    var path: [String: String]
+    var path: PathParameters
     /// Query parameters. The first of duplicate names wins.
     var query: [String: String]
     /// `If-Match`, without quotes.
@@ -98,20 +98,7 @@ struct Call: Sendable {
     }
 }
 
-/// The response to a request.
-struct Reply: Sendable {
-    enum Body: Sendable {
-        case none
-        case bytes(ByteBuffer)
-        case stream(@Sendable (@Sendable (ByteBuffer) async throws -> Void) async throws -> Void)
-    }
-    var status: Int
-    var type: String
-    var headers: [(String, String)] = []
-    var body: Body
-
-    static let empty = Reply(status: 204, type: "", body: .none)
-
+extension Reply {
     static func json(_ value: Value, status: Int = 200, headers: [(String, String)] = []) -> Reply {
         Reply(
             status: status, type: "application/json", headers: headers,
@@ -170,15 +157,6 @@ struct Endpoint: Sendable {
         case post = "POST"
         case patch = "PATCH"
         case delete = "DELETE"
-    }
-
-    /// The computing that a request takes. It decides which thread runs the handler.
-    enum Effort: Sendable {
-        /// Less than a switch of threads costs: runs on the event loop, and must never block.
-        case brief
-        case usual
-        case long
-        case endless
     }
 
     struct Parameter: Sendable {
@@ -240,14 +218,4 @@ extension Endpoint.Parameter {
     static let ifMatch = Self(
         name: "If-Match", place: .header, schema: .string(pattern: "^(\"[0-9]{1,18}\"|[0-9]{1,18})$"),
         text: "The revision that the object must have; 0: it must not exist.")
-}
-
-extension ByteBuffer {
-    /// Avoids the generic initializer, which this module doesn't specialize.
-    init(copying bytes: UnsafeRawBufferPointer) {
-        self = ByteBufferAllocator().buffer(capacity: bytes.count)
-        writeBytes(bytes)
-    }
-
-    var bytes: [UInt8] { getBytes(at: readerIndex, length: readableBytes) ?? [] }
 }

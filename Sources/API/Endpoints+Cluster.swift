@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 import NIOCore
 import Store
 import TLS

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 import NIOCore
 import NIOHTTP1
 import Neutron
@@ -55,7 +56,7 @@ struct ForeignEndpoints {
     }
 
     private func endpoint(
-        _ access: Endpoint.Access, _ effort: Endpoint.Effort, _ handle: @escaping @Sendable (Call) async throws -> Reply
+        _ access: Endpoint.Access, _ effort: Effort, _ handle: @escaping @Sendable (Call) async throws -> Reply
     ) -> Endpoint {
         Endpoint(
             method: .post, path: "", id: "", tag: "", summary: "", access: access,

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 import Machines
 import Store
 import Topology
@@ -11,6 +12,8 @@ package struct ChangeAnswer: Codable, Sendable {
     package var revision: UInt64
     /// The nodes' progress, if the request waited.
     package var wait: WaitAnswer?
+    /// The objects that a deletion with `cascade` took with it.
+    package var dependents: [String]?
 }
 
 extension ObjectKind {
@@ -32,8 +35,10 @@ extension ObjectKind {
     }
 
     func key(_ call: Call) throws(APIError) -> ObjectKey {
-        let path = naming.parts.map(call.part).joined(separator: "/")
-        guard let key = ObjectKey(self, path) else { throw .notFound("\(name) \(path)") }
+        let parts = call.path.values
+        guard let key = ObjectKey(self, checking: parts) else {
+            throw .notFound("\(name) \(parts.joined(separator: "/"))")
+        }
         return key
     }
 }
@@ -144,16 +149,21 @@ struct ObjectEndpoints {
     private static func reply(
         _ key: ObjectKey, _ state: ClusterState, _ status: Int, _ wait: WaitAnswer? = nil, caller: Caller
     ) throws -> Reply {
-        let object = try find(key, state.topology)
-        let version = state.version(of: key)
+        try reply(find(key, state.topology), state.version(of: key), in: state.topology, status, wait, caller)
+    }
+
+    private static func reply(
+        _ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology?, _ status: Int,
+        _ wait: WaitAnswer?, _ caller: Caller
+    ) -> Reply {
         var headers = [("ETag", "\"\(version?.modified ?? 0)\"")]
-        if status == 201 { headers.append(("Location", "/v1/\(key.kind.plural)/\(key.name)")) }
+        if status == 201 { headers.append(("Location", "/v1/\(object.kind.plural)/\(object.key.name)")) }
         if let wait {
             headers.append(("Selvage-Applied", wait.applied.joined(separator: ",")))
             headers.append(("Selvage-Lagging", wait.lagging.joined(separator: ",")))
             headers.append(("Selvage-Unreachable", wait.unreachable.joined(separator: ",")))
         }
-        return .json(caller.json(object, version, in: state.topology), status: status, headers: headers)
+        return .json(caller.json(object, version, in: topology), status: status, headers: headers)
     }
 
     // MARK: - Changing
@@ -222,7 +232,7 @@ struct ObjectEndpoints {
             let key = try kind.key(call)
 
             let condition = try ObjectEndpoints.condition(key, call)
-            let isNew = node.replica.state.version(of: key) == nil
+            let isNew = node.replica.withState { $0.version(of: key) == nil }
             return try await ObjectEndpoints.put(key, call, condition, isNew ? 201 : 200, node)
         }
     }
@@ -276,7 +286,7 @@ struct ObjectEndpoints {
         if let name = call.json["name"]?.text, name != key.name {
             throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
         }
-        let object = try call.object(key, from: call.json, node.replica.state.topology)
+        let object = try call.object(key, from: call.json, node.replica.withState { $0.topology })
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
             // Of two ports with one interface the log blames the later by name, which may be the one that has it.
@@ -294,6 +304,12 @@ struct ObjectEndpoints {
             throw error
         }
         let waited = try await wait(call, revision, node)
+        // Only the answer about a bridge needs other objects. A copy of the state would make the next change copy parts of it.
+        if key.kind != Bridge.kind,
+            case (let saved?, let version) = node.replica.withState({ ($0.topology[key], $0.version(of: key)) })
+        {
+            return reply(saved, version, in: nil, status, waited, call.caller)
+        }
         return try reply(key, node.replica.state, status, waited, caller: call.caller)
     }
 
@@ -352,6 +368,7 @@ struct ObjectEndpoints {
             try call.mayWrite(key.tenant)
             let cascade = try call.flag("cascade")
             let conditions = try ObjectEndpoints.condition(key, call)
+            let dependents = cascade ? try await ObjectEndpoints.state(call, node).topology.cascade(of: key) : nil
             let revision: UInt64
             do {
                 revision = try await ObjectEndpoints.delete(key, call, cascade, conditions, node)
@@ -373,7 +390,9 @@ struct ObjectEndpoints {
                 throw error
             }
             return try .json(
-                ChangeAnswer(revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node)))
+                ChangeAnswer(
+                    revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node),
+                    dependents: dependents?.sorted().map(\.description)))
         }
     }
 }

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 
 extension APIServer {
     /// All endpoints, including the one that serves the OpenAPI document.

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Fields
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
 import Manifest
 import NIOCore
 import NIOHTTP1
@@ -7,13 +8,14 @@ import Store
 import TLS
 
 /// Finds the endpoint of a request and checks the caller's access. Each failure becomes a problem report (RFC 9457).
-struct APIResponder: Sendable {
+struct APIResponder: Responder {
     /// Maximum size of a request's body, in bytes.
     static let bodyLimit = 8 << 20
     /// The same for endpoints without authentication.
     static let openBodyLimit = 64 << 10
 
-    private let routes: RouteTree
+    private let routes: [Route]
+    private let tree: RouteTree
     private let foreign: ForeignEndpoints
     private let identify: @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
 
@@ -21,33 +23,52 @@ struct APIResponder: Sendable {
         _ endpoints: [Endpoint], _ foreign: ForeignEndpoints,
         identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
     ) {
-        routes = RouteTree(endpoints)
+        routes = endpoints.map(Route.init)
+        tree = RouteTree(endpoints.map(\.path))
         self.foreign = foreign
         self.identify = identify
     }
 
-    /// Checks a request by its head, before the body is read.
-    ///
-    /// - Parameter certificate: the client's certificate, if it presented one.
-    func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
+    func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission {
+        do { return .accepted(try accept(head, certificate)) } catch { return .refused(.error(error)) }
+    }
+
+    func reply(to fault: RequestFault) -> Reply {
+        let error: APIError =
+            switch fault {
+            case .malformed(let reason): .badRequest("it isn't HTTP/1.1: \(reason)")
+            case .headTooLarge:
+                .init(431, "too-large", "The request is too large", "its header fields have over 32 KiB")
+            case .tooManyConnections(let owner, let limit):
+                .init(
+                    429, "too-many", "Too many connections",
+                    "\(owner) has \(limit) connections to this node: close some, or use another key")
+            }
+        return .error(error)
+    }
+
+    private func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
-        let (candidates, names) = routes.find(target.path)
+        let (candidates, names) = tree.find(target.path)
         let other = candidates.isEmpty ? foreign.endpoint(for: head, target) : nil
         guard !candidates.isEmpty || other != nil else {
             throw APIError(404, "not-found", "Not found", "\(target.path): no such path")
         }
         // HEAD is served wherever GET is (RFC 9110 section 9.1).
         let method = head.method == .HEAD ? "GET" : head.method.rawValue
-        guard let endpoint = other ?? candidates.first(where: { $0.method.rawValue == method }) else {
-            let allowed = candidates.map(\.method.rawValue).sorted().joined(separator: ", ")
+        var found = other.map(Route.init)
+        for index in candidates where routes[index].method == method { found = routes[index] }
+        guard let route = found else {
+            let allowed = candidates.map { routes[$0].method }.sorted().joined(separator: ", ")
             var error = APIError(
                 405, "method", "Method not allowed", "\(head.method) \(target.path): use \(allowed)")
             error.headers = [("Allow", allowed)]
             throw error
         }
         // Open endpoints don't authenticate, so that a stale key can't fail there.
-        let caller = endpoint.access == .open ? Caller(name: "you", role: nil) : try identify(head.headers, certificate)
-        switch endpoint.access {
+        let access = route.endpoint.access
+        let caller = access == .open ? Caller(name: "you", role: nil) : try identify(head.headers, certificate)
+        switch access {
         case .open: break
         case .known, .operator:
             guard let role = caller.role else {
@@ -55,7 +76,7 @@ struct APIResponder: Sendable {
                     401, "unauthorized", "Not authenticated",
                     "use a client certificate of the cluster's authority, or an API key: Authorization: Bearer ...")
             }
-            if endpoint.access == .operator, role != .operator {
+            if access == .operator, role != .operator {
                 throw APIError(
                     403, "forbidden", "Permission denied", "\(caller.name) is \(role); this is for operators")
             }
@@ -67,46 +88,58 @@ struct APIResponder: Sendable {
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
         let (identify, headers) = (identify, head.headers)
         call.isStillKnown = { (try? identify(headers, certificate))?.role == caller.role }
-        if !call.query.isEmpty, other == nil, let problem = endpoint.problem(in: call.query) {
+        if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }
-        return AcceptedRequest(endpoint: endpoint, call: call, type: head.headers.first(name: "content-type"))
+        return AcceptedRequest(route, call, type: head.headers.first(name: "content-type"))
     }
 
 }
 
-/// A request that passed all checks of its head and waits for its body.
-struct AcceptedRequest: Sendable {
-    fileprivate let endpoint: Endpoint
-    fileprivate let call: Call
-    fileprivate let type: String?
+/// An endpoint that requests refer to, rather than copy.
+private final class Route: Sendable {
+    let endpoint: Endpoint
+    let method: String
 
-    /// Maximum size of the body, in bytes. Lower for endpoints that are open or expect no body.
-    var bodyLimit: Int {
-        endpoint.body == nil ? 4096 : endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit
+    init(_ endpoint: Endpoint) { (self.endpoint, method) = (endpoint, endpoint.method.rawValue) }
+}
+
+private final class AcceptedRequest: PendingRequest {
+    private let route: Route
+    private let call: Call
+    private let type: String?
+    /// Lower for endpoints that are open or expect no body.
+    let bodyLimit: Int
+
+    fileprivate init(_ route: Route, _ call: Call, type: String?) {
+        (self.route, self.call, self.type) = (route, call, type)
+        let limit = route.endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit
+        bodyLimit = route.endpoint.body == nil ? 4096 : limit
     }
 
-    var caller: Caller { call.caller }
+    var owner: String? { call.caller.role == nil ? nil : call.caller.name }
 
-    var tooLarge: APIError {
-        let limit = endpoint.body?.type == "application/yaml" ? ManifestLimits.bytes : bodyLimit
-        return APIError(413, "too-large", "The request is too large", "at most \(limit) bytes; send less at once")
+    var tooLarge: Reply {
+        let limit = route.endpoint.body?.type == "application/yaml" ? ManifestLimits.bytes : bodyLimit
+        return .error(
+            APIError(413, "too-large", "The request is too large", "at most \(limit) bytes; send less at once"))
     }
 
-    func effort(bytes: Int) -> Endpoint.Effort { bytes > 64 << 10 ? .long : bytes > 4096 ? .usual : endpoint.effort }
+    func effort(bytes: Int) -> Effort {
+        bytes > 64 << 10 ? .long : bytes > 4096 ? .usual : route.endpoint.effort
+    }
 
-    /// Executes the request.
     func answer(_ body: ByteBuffer) async -> Reply {
         do {
             var call = call
             (call.body, call.json) = (body, try check(body))
-            return try await endpoint.handle(call)
+            return try await route.endpoint.handle(call)
         } catch { return .error(APIError(error)) }
     }
 
     /// Checks the body against the schema in the OpenAPI document. An unknown field is an error.
     private func check(_ bytes: ByteBuffer) throws(APIError) -> Value {
-        guard let body = endpoint.body else { return .null }
+        guard let body = route.endpoint.body else { return .null }
         guard body.type.hasSuffix("json") else { return .null }
         if type != body.type, let type = type?.split(separator: ";").first?.lowercased(),
             ![body.type, "application/json"].contains(type)

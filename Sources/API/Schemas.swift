@@ -43,6 +43,7 @@ enum Schemas {
         [
             Property("revision", revision, required: true, "The revision of the topology after the change."),
             Property("wait", wait, "The nodes' progress, if the request waited."),
+            Property("dependents", .array(.string()), "The objects that a deletion with `cascade` took with it."),
         ])
 
     private static func reference(_ extra: [Property]) -> [Property] {

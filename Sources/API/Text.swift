@@ -14,14 +14,6 @@ package func rfc3339(_ seconds: Int64) -> String {
     return "\(time.year)-\(two(time.month))-\(two(time.day))T\(time.clock)Z"
 }
 
-/// Formats seconds since the Unix epoch as an HTTP date (RFC 9110 section 5.6.7).
-func httpDate(_ seconds: Int64) -> String {
-    let time = CivilTime(seconds)
-    let weekday = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"][time.weekday]
-    let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
-    return "\(weekday), \(two(time.day)) \(months[Int(time.month) - 1]) \(time.year) \(time.clock) GMT"
-}
-
 private func two(_ number: Int64) -> String { number < 10 ? "0\(number)" : "\(number)" }
 
 /// A point in time in the Gregorian calendar, UTC.
@@ -29,8 +21,6 @@ private struct CivilTime {
     let year: Int64
     let month: Int64
     let day: Int64
-    /// 0 is Sunday.
-    let weekday: Int
     /// Time of day, such as `08:49:37`.
     let clock: String
 
@@ -38,8 +28,6 @@ private struct CivilTime {
         let days = seconds >= 0 ? seconds / 86_400 : -((86_399 - seconds) / 86_400)
         let rest = seconds - days * 86_400
         clock = "\(two(rest / 3600)):\(two(rest / 60 % 60)):\(two(rest % 60))"
-        // 1 January 1970 was a Thursday.
-        weekday = Int(((days + 4) % 7 + 7) % 7)
         // Counts in eras of 400 years. Years start in March, so that a leap day is the last day.
         let shifted = days + 719_468
         let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097
@@ -51,24 +39,6 @@ private struct CivilTime {
         month = shiftedMonth < 10 ? shiftedMonth + 3 : shiftedMonth - 9
         year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
     }
-}
-
-/// Decodes percent-encoded bytes such as `%41`. `nil` if the result isn't valid UTF-8.
-func percentDecoded(_ text: some StringProtocol) -> String? {
-    var out: [UInt8] = []
-    var rest = Array(text.utf8)[...]
-    while let byte = rest.popFirst() {
-        guard byte == UInt8(ascii: "%") else {
-            out.append(byte)
-            continue
-        }
-        guard rest.count >= 2, let pair = bytes(hexadecimal: String(decoding: rest.prefix(2), as: UTF8.self)) else {
-            return nil
-        }
-        out += pair
-        rest = rest.dropFirst(2)
-    }
-    return String(validating: out, as: UTF8.self)
 }
 
 /// Percent-encodes all bytes except letters, digits and `-._~/:`.

@@ -182,7 +182,10 @@ struct DeleteCommand: ReportingCommand {
         let query = waiting.query + (cascade ? [("cascade", "true")] : [])
         let answer: ChangeAnswer = try await client.value(
             "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
-        try output.show(answer) { print("\(kind.name) \(name) is gone, revision \(answer.revision)") }
+        try output.show(answer) {
+            print("\(kind.name) \(name) is gone, revision \(answer.revision)")
+            for dependent in answer.dependents ?? [] { print("  with it: \(dependent)") }
+        }
         try waiting.report(answer.wait)
     }
 }

@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """What HTTP clients do, with the clients that do it: curl, OpenSSL, Python, ApacheBench's kind of HTTP/1.0, socat.   clients.py BINARY"""
+import email.utils
 import json
 import os
+import re
 import resource
 import shutil
 import socket
@@ -64,6 +66,36 @@ def heads(c):
     check("what isn't HTTP is told so", talk(c, "HELO example.org\r\n\r\n").startswith("HTTP/1.1 400"))
     check("too many header fields are refused",
           talk(c, "GET / HTTP/1.1\r\n" + "".join(f"X-{i}: 1\r\n" for i in range(200)) + "\r\n").startswith("HTTP/1.1 431"))
+
+
+def in_turn(c):
+    def get(path):
+        return f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n"
+
+    def statuses(text):
+        return re.findall(r"HTTP/1.1 (\d+)", text)
+
+    refused = "PUT /nowhere HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}"
+    text = talk(c, get("/v1/watch?seconds=1") + refused + get("/healthz"), half=True)
+    check("requests behind a stream wait for it, also if the client has ended its side",
+          statuses(text) == ["200", "404", "200"] and "\r\n0\r\n\r\nHTTP/1.1 404" in text)
+    date = email.utils.parsedate_to_datetime(re.search(r"Date: (.*GMT)\r", text)[1])
+    check("answers have the date", abs(date.timestamp() - time.time()) < 60)
+    check("nonsense behind a request is refused after its answer", statuses(talk(c, get("/v1/hosts") + "HELO\r\n\r\n")) == ["200", "400"])
+    with socket.socket(socket.AF_UNIX) as link:
+        link.connect(c.socket("n1"))
+        link.settimeout(0.5)
+        request, sent = get("/healthz").encode(), 0
+        try:
+            while sent < 200_000:
+                link.sendall(request)
+                sent += 1
+        except TimeoutError:
+            pass
+        check("a client that reads no answers isn't read either", sent < 200_000)
+        link.settimeout(20)
+        link.shutdown(socket.SHUT_WR)
+        check("and gets them all when it does", link.makefile("rb").read().count(b"HTTP/1.1 200") == sent)
 
 
 def queries(c):
@@ -226,7 +258,7 @@ cluster = Cluster(os.path.abspath(sys.argv[1]), directory, 17700)
 try:
     cluster.found("n1")
     wait_for(lambda: cluster.leader() == "n1", 20, "a leader")
-    for part in (heads, queries, watching, bodies, large, encrypted, many, ending):
+    for part in (heads, in_turn, queries, watching, bodies, large, encrypted, many, ending):
         part(cluster)
     finish()
 finally:

@@ -145,6 +145,7 @@ def tenants(c):
             lambda: tenant("diff", "--keep", saved(c, "tenants: { provider: { routers: { private: {} } } }")))
     refused("a hidden password is never stored", "password is hidden", 1, lambda: c.ask("n1", "apply", saved(c, plain.replace("65100", "65101"))))
     refused("a provider's manifest cuts no tenant off", "--cascade", 1, lambda: c.ask("n1", "apply", saved(c, "tenants: { provider: {} }")))
+    check("a cascade tells what went with it", "with it: port acme/gw/" in c.ask("n1", "delete", "router", "provider/edge", "--cascade"))
     context = ssl.create_default_context(cafile=authorities)
     links = [http.client.HTTPSConnection("192.0.2.1", 7421, context=context, timeout=20) for _ in range(260)]
     for link in links:

@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import Wire
 
 /// The target of a request (RFC 9112 section 3.2): `/path?name=value`, optionally with `http://host` in front.
-struct RequestTarget: Equatable {
+package struct RequestTarget: Equatable {
     /// Percent-decoded.
-    var path: String
+    package var path: String
     /// Query parameters, each with all its values.
-    var allValues: [String: [String]] = [:]
+    package var allValues = [String: [String]]()
     /// The first value of each.
-    var query: [String: String] { allValues.isEmpty ? [:] : allValues.compactMapValues(\.first) }
+    package var query: [String: String] { allValues.isEmpty ? Dictionary() : allValues.compactMapValues(\.first) }
 
     /// Returns `nil` if the decoded path isn't valid UTF-8.
-    init?(_ uri: String) {
+    package init?(_ uri: String) {
         // Most targets are plain paths.
         if uri.hasPrefix("/"), strcspn(uri, "?%") == uri.utf8.count {
             path = uri
@@ -36,4 +37,22 @@ struct RequestTarget: Equatable {
         let spaced = String(text.map { $0 == "+" ? " " : $0 })
         return percentDecoded(spaced) ?? spaced
     }
+}
+
+/// Decodes percent-encoded bytes such as `%41`. `nil` if the result isn't valid UTF-8.
+private func percentDecoded(_ text: some StringProtocol) -> String? {
+    var out: [UInt8] = []
+    var rest = Array(text.utf8)[...]
+    while let byte = rest.popFirst() {
+        guard byte == UInt8(ascii: "%") else {
+            out.append(byte)
+            continue
+        }
+        guard rest.count >= 2, let pair = String(decoding: rest.prefix(2), as: UTF8.self).hexadecimalBytes else {
+            return nil
+        }
+        out += pair
+        rest = rest.dropFirst(2)
+    }
+    return String(validating: out, as: UTF8.self)
 }

@@ -6,12 +6,13 @@ import Synchronization
 import TLS
 
 /// Serves HTTP/1.1 (RFC 9112) at one address or Unix socket.
-final class HTTPServer: Sendable {
-    enum Place: CustomStringConvertible {
+package final class HTTPServer: Sendable {
+    /// The socket or address that a server listens on.
+    package enum Place: CustomStringConvertible {
         case socket(String)
         case address(host: String, port: Int)
 
-        var description: String {
+        package var description: String {
             switch self {
             case .socket(let path): "the Unix socket \(path)"
             case .address(let host, let port): "\(host):\(port)"
@@ -23,14 +24,12 @@ final class HTTPServer: Sendable {
     private let connections: ConnectionLimit
     /// Time for responses in progress when the server stops.
     private static let patience = TimeAmount.seconds(1)
-    /// Idle time after which a connection is closed.
-    private static let idleTime = TimeAmount.seconds(60)
 
     /// Starts the server. Returns when it accepts connections.
     ///
     /// - Parameter tls: returns the context for a new connection. `nil`: connections aren't encrypted.
-    init(
-        at place: Place, _ responder: APIResponder, tls: (@Sendable () -> TLSContext)? = nil, connectionLimit: Int,
+    package init(
+        at place: Place, _ responder: any Responder, tls: (@Sendable () -> TLSContext)? = nil, connectionLimit: Int,
         _ group: any EventLoopGroup
     ) async throws {
         let connections = ConnectionLimit(connectionLimit)
@@ -38,10 +37,10 @@ final class HTTPServer: Sendable {
         let (addresses, callers) = (
             ConnectionShares(limit: connectionLimit / 2), ConnectionShares(limit: connectionLimit / 4)
         )
-        let loop = group.next()
-        let pacer = StreamPacer(loop)
-        let executor = ThreadExecutor { loop.execute($0) }
-        let bootstrap = ServerBootstrap(group: loop)
+        let loops = group.makeIterator().map { loop in
+            (loop: loop, pacer: StreamPacer(loop), executor: ThreadExecutor { loop.execute($0) })
+        }
+        let bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: 256)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             // Some clients close their sending side right after the request.
@@ -57,11 +56,12 @@ final class HTTPServer: Sendable {
                     if let address = channel.remoteAddress?.ipAddress, !addresses.admit(channel, of: address) {
                         throw ChannelError.ioOnClosedChannel
                     }
+                    guard let (_, pacer, executor) = loops.first(where: { $0.loop === channel.eventLoop }) else {
+                        preconditionFailure("a connection on a loop of another group")
+                    }
                     if let tls { try pipeline.addHandler(TLSHandler(tls(), .server)) }
-                    try pipeline.addHandler(IdleStateHandler(allTimeout: HTTPServer.idleTime))
-                    try pipeline.configureHTTPServerPipeline(
-                        withErrorHandling: false, withEncoderConfiguration: .init(),
-                        withDecoderLimitConfiguration: HTTPServer.headerLimits)
+                    try pipeline.addHandler(
+                        ByteToMessageHandler(HTTPRequestDecoder(limitConfiguration: HTTPServer.headerLimits)))
                     try pipeline.addHandler(
                         HTTPConnection(responder, executor, pacer, callers: tls == nil ? nil : callers))
                 }
@@ -80,7 +80,7 @@ final class HTTPServer: Sendable {
     }
 
     /// Stops accepting connections, and closes the open ones after their responses in progress.
-    func stop() async {
+    package func stop() async {
         try? await listener.close()
         let last = connections.all
         for channel in last { channel.pipeline.fireUserInboundEventTriggered(ServerStops()) }

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+import NIOCore
+import NIOHTTP1
+import TLS
+
+/// The application behind an ``HTTPServer``. Called on event loops, so it must not block.
+package protocol Responder: Sendable {
+    /// Checks a request by its head, before the body is read.
+    ///
+    /// - Parameter certificate: the client's certificate, if it presented one.
+    func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission
+    func reply(to fault: RequestFault) -> Reply
+}
+
+/// The result of checking a request's head.
+package enum Admission {
+    case accepted(any PendingRequest)
+    case refused(Reply)
+}
+
+/// Reasons for which the server itself refuses a request.
+package enum RequestFault {
+    case malformed(String)
+    case headTooLarge
+    case tooManyConnections(owner: String, limit: Int)
+}
+
+/// A request that passed all checks of its head and waits for its body.
+package protocol PendingRequest: AnyObject, Sendable {
+    /// The caller that the connection counts for; `nil` if it isn't known.
+    var owner: String? { get }
+    /// Maximum size of the body, in bytes.
+    var bodyLimit: Int { get }
+    var tooLarge: Reply { get }
+    func effort(bytes: Int) -> Effort
+    func answer(_ body: ByteBuffer) async -> Reply
+}
+
+/// The computing that a request takes. It decides which thread answers.
+package enum Effort: Sendable {
+    /// Less than a switch of threads costs: runs on the event loop, and must never block.
+    case brief
+    case usual
+    case long
+    case endless
+}
