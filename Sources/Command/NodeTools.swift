@@ -58,6 +58,8 @@ struct FlowsCommand: ReportingCommand {
         commandName: "flows", abstract: "List the installed flows, with their packets and bytes.")
 
     @OptionGroup var node: NodeOptions
+    @Argument(help: "Only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
+    var matching: String?
     @OptionGroup var output: OutputOptions
     @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
 
@@ -65,7 +67,10 @@ struct FlowsCommand: ReportingCommand {
 
     private func show(_ answers: [(host: String, answer: [FlowAnswer])]) throws {
         var everything: [String: [FlowAnswer]] = [:]
-        for (host, flows) in answers {
+        for (host, installed) in answers {
+            let flows = installed.filter { flow in
+                matching.map { "\(flow.ingress) \(flow.matchText) \(flow.actionsText)".contains($0) } ?? true
+            }
             let shown = all ? flows : flows.filter { !$0.isStanding }
             everything[host] = shown
             guard output.isTable else { continue }
@@ -74,12 +79,17 @@ struct FlowsCommand: ReportingCommand {
                 print(
                     "  \(flow.ingress)  \(flow.packets) packets, \(flow.bytes) bytes, age \(Int(flow.ageSeconds)) s"
                         + (flow.idleSeconds.map { ", idle \(Int($0)) s" } ?? ", never used"))
-                print("    match    " + flow.match.map { "\($0[0])=\($0[1])" }.joined(separator: ", "))
-                print("    actions  " + flow.actions + (flow.reason.map { ": \($0)" } ?? ""))
+                print("    match    " + flow.matchText)
+                print("    actions  " + flow.actionsText)
             }
         }
         try output.show(everything) {}
     }
+}
+
+extension FlowAnswer {
+    fileprivate var matchText: String { match.map { "\($0[0])=\($0[1])" }.joined(separator: ", ") }
+    fileprivate var actionsText: String { actions + (reason.map { ": \($0)" } ?? "") }
 }
 
 /// `selvage rules`.

@@ -61,6 +61,7 @@ awk "BEGIN { exit !($lost < 0.02 && $median < 60) }" || fail "what was promised 
 kept=$median
 at $voice ping -c 1 -W 5 10.0.1.14 >/dev/null; "$selvage" flows --lab $lab >"$work/out" 2>&1
 grep -q 'queue=2' "$work/out" || fail "flows do not tell their queue"
+"$selvage" flows queue=2 --lab $lab | grep actions >"$work/out" && ! grep -qv 'queue=2' "$work/out" || fail "flows aren't filtered"
 # What waits when it ends is sent after that, and counts: a thousand packets.
 udp $bulk 5202 $((2 * rate)) 10 "$work/bulk"
 read -r alone _ <<<"$(got "$work/bulk")"
