@@ -146,18 +146,39 @@ class Cluster:
             process.wait()
 
 
+# wrk asks for a connection's next request when the answer to the last has arrived.
+PUTS = """
+local ffi = require("ffi")
+ffi.cdef("typedef struct { long seconds, nanoseconds; } moment; int clock_gettime(int, moment *);")
+local moment, at, threads, from = ffi.new("moment"), 0, {}, nil
+counted = 0
+function request()
+  ffi.C.clock_gettime(1, moment)
+  local now = tonumber(moment.seconds) + tonumber(moment.nanoseconds) / 1e9
+  from = from or now + warm_up
+  if now >= from and now < from + seconds then counted = counted + 1 end
+  at = at % #all + 1
+  return all[at]
+end
+function setup(thread) table.insert(threads, thread) end
+function done() io.write("Counted: ", threads[1]:get("counted"), "\\n") end
+"""
+
+
 def load(cluster, clients, seconds):
-    """Acknowledged writes a second at the leader, over TLS. wrk takes as little of the shared processors as etcd's client."""
+    """Acknowledged writes a second at the leader, over TLS. wrk takes as little of the shared processors as etcd's client.
+    As with that, opening the connections and the first writes don't count."""
+    seconds = max(1, round(seconds))
     key, script = cluster.cli("cluster", "keys", "create", "bench", "--role", "operator"), f"{cluster.directory}/puts.lua"
     requests = (put(number).decode().replace("Host: n", f"Host: n\r\nAuthorization: Bearer {key}") for number in range(4096))
     with open(script, "w") as file:
-        file.write("all = {%s}\nat = 0\nfunction request() at = at %% #all + 1 return all[at] end" % ",".join(map(json.dumps, requests)))
+        file.write(f"warm_up, seconds = 0.8, {seconds}\nall = {{{','.join(map(json.dumps, requests))}}}\n{PUTS}")
     address = next(node["apiAddress"] for node in cluster.nodes() if node["isLeader"])
-    report = subprocess.run(["wrk", "-t1", f"-c{clients}", f"-d{max(1, round(seconds))}", "-s", script, f"https://{address}"],
+    report = subprocess.run(["wrk", "-t1", f"-c{clients}", f"-d{seconds + 1}", "-s", script, f"https://{address}"],
                             capture_output=True, text=True, check=True).stdout
-    if "Non-2xx" in report:
+    if "Non-2xx" in report or "Socket errors" in report:
         raise RuntimeError(f"writes were refused: {report}")
-    return float(report.split("Requests/sec:")[1].split()[0])
+    return int(report.split("Counted:")[1]) / seconds
 
 
 async def failover(cluster):
