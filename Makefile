@@ -25,7 +25,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster package upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -37,11 +37,11 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 	@$(BIN) lab down --lab $(basename $(notdir $(LAB))) >/dev/null 2>&1 || true
 	$(BIN) lab up $(LAB)
 
-test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, kernel
+test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, package, kernel
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and an upgrade from the last release: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples floors unit kernel guests upgrade operation integrations
+	$(MAKE) DEPTH=full lint build sim cluster examples package floors unit kernel guests upgrade operation integrations
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -82,10 +82,12 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
+
+package: build setup-test    ## the Debian package in containers: install, plugins, purge
+	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
 
 upgrade: build setup-test    ## hosts of the last release, built from history, that are upgraded under load
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"

@@ -20,7 +20,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(3).joined(separa
     }
 
     private func table(_ keys: [Key]) -> [String] {
-        let keys = keys.filter { $0.dialects.contains(.manifest) }.flatMap { key in
+        let keys = keys.filter { $0.exists(in: .manifest) }.flatMap { key in
             key.isInline && key.inner.count < Condition.fields.count ? key.inner : [key]
         }
         let rows = keys.filter { !$0.name.hasPrefix("not") }.map { key in
