@@ -1,6 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
 import Fields
 import FoundationEssentials
-// SPDX-License-Identifier: Apache-2.0
 import HTTP
 import Machines
 import Manifest

@@ -1,5 +1,5 @@
-import Fields
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import HTTP
 import Linux
 import Machines

@@ -48,6 +48,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     /// Whether the response in progress is a stream.
     private var isStreaming = false
     private var isChunked = false
+    private var hasResponded = false
     /// Input that arrived behind the request in progress. The socket isn't read meanwhile, which limits it.
     private var later = CircularBuffer<Input>(initialCapacity: 1)
     private var isTakingLater = false
@@ -106,6 +107,8 @@ final class HTTPConnection: ChannelDuplexHandler {
         switch input {
         case .part(let part): take(part, context)
         case .malformed(let error): refuse(error, context)
+        // Health checks end before the handshake of TLS, for which a write would wait.
+        case .closed where !hasResponded: context.close(promise: nil)
         case .closed: if case .ending = state { break } else { closeWhenWritten(ByteBuffer(), context) }
         }
     }
@@ -225,7 +228,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     private func encodeHead(_ reply: Reply) -> ByteBuffer {
         if case let now = time(nil), now != date.seconds { date = (now, httpDate(now)) }
         var (isHTTP10, size) = (head.version == .http1_0, 256)
-        isStreaming = false
+        (isStreaming, hasResponded) = (false, true)
         switch reply.body {
         case .none: break
         case .bytes(let bytes): size += bytes.readableBytes

@@ -207,6 +207,9 @@ def encrypted(c):
             answer = b""
             while part := link.recv(65536):
                 answer += part
+    with socket.create_connection(("127.0.0.1", c.ports["n1"][1]), 3) as plain:
+        plain.shutdown(socket.SHUT_WR)
+        check("a connection that ends before the handshake is closed at once", plain.recv(100) == b"")
     check("TLS ends with a word", answer.startswith(b"HTTP/1.1 200"))
     check("who ends TLS behind the question is answered", half_closed(context, c.ports["n1"][1], request).startswith(b"HTTP/1.1 200"))
     done = subprocess.run(

@@ -1,8 +1,8 @@
+// SPDX-License-Identifier: Apache-2.0
 import Agent
 import Fields
 import FoundationEssentials
 import Gateway
-// SPDX-License-Identifier: Apache-2.0
 import HTTP
 import Store
 import Topology
