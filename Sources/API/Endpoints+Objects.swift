@@ -1,5 +1,5 @@
-import Fields
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import HTTP
 import Machines
 import Store
@@ -191,6 +191,7 @@ struct ObjectEndpoints {
                 )
             }
             if try call.flag("assign") { return try await Task { try await createWithAddresses(key, call) }.value }
+            try await node.replica.catchUp()
             return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], 201, node)
         }
     }
@@ -230,8 +231,8 @@ struct ObjectEndpoints {
             ], problems: [404, 409, 412, 422, 503], effort: .brief
         ) { [node] call in
             let key = try kind.key(call)
-
             let condition = try ObjectEndpoints.condition(key, call)
+            try await node.replica.catchUp()
             let isNew = node.replica.withState { $0.version(of: key) == nil }
             return try await ObjectEndpoints.put(key, call, condition, isNew ? 201 : 200, node)
         }
@@ -368,7 +369,8 @@ struct ObjectEndpoints {
             try call.mayWrite(key.tenant)
             let cascade = try call.flag("cascade")
             let conditions = try ObjectEndpoints.condition(key, call)
-            let dependents = cascade ? try await ObjectEndpoints.state(call, node).topology.cascade(of: key) : nil
+            try await node.replica.catchUp()
+            let dependents = cascade ? node.replica.state.topology.cascade(of: key) : nil
             let revision: UInt64
             do {
                 revision = try await ObjectEndpoints.delete(key, call, cascade, conditions, node)

@@ -17,6 +17,8 @@ struct Progress: Sendable {
     var next: LogIndex
     /// The last commit index that was announced ahead of the regular heartbeats.
     var notifiedCommit: LogIndex = 0
+    /// The last commit index that went with entries.
+    var carriedCommit: LogIndex = 0
     /// Last index and size in bytes of each message in flight.
     var inflight: [(last: LogIndex, bytes: Int)] = []
     var inflightBytes = 0

@@ -22,7 +22,7 @@ extension Raft {
         heartbeatElapsed += 1
         if heartbeatElapsed >= options.heartbeatTicks { sendHeartbeats(&effects) }
         proposalElapsed += 1
-        announce(upTo: commit, &effects)
+        for peer in progress.keys.sorted() where lacksCommit(peer) { sendCommit(to: peer, &effects) }
         promote(&effects)
     }
 
@@ -109,7 +109,7 @@ extension Raft {
                 return
             }
             known.sent(last: known.next + UInt64(entries.count) - 1, bytes: entries.reduce(0) { $0 + $1.size })
-            known.notifiedCommit = max(known.notifiedCommit, min(commit, known.next - 1))
+            known.carriedCommit = min(commit, known.next - 1)
         }
     }
 
@@ -193,8 +193,16 @@ extension Raft {
     /// since those messages contain the commit index, too.
     private mutating func tellCommit(_ peer: NodeID, _ effects: inout [Effect]) {
         guard let known = progress[peer], known.next > log.lastIndex, known.notifiedCommit < urgent else { return }
-        let news = min(commit, known.match)
-        guard news > known.notifiedCommit else { return }
+        if min(commit, known.match) > known.notifiedCommit { sendCommit(to: peer, &effects) }
+    }
+
+    /// Whether a member has committed entries, but no message has told it so.
+    func lacksCommit(_ peer: NodeID) -> Bool {
+        progress[peer].map { min(commit, $0.match) > max($0.notifiedCommit, $0.carriedCommit) } ?? false
+    }
+
+    private mutating func sendCommit(to peer: NodeID, _ effects: inout [Effect]) {
+        let news = min(commit, progress[peer]?.match ?? 0)
         progress[peer]?.notifiedCommit = news
         effects.append(.send(heartbeat(to: peer)))
     }

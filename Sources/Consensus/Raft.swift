@@ -286,7 +286,9 @@ package struct Raft: Sendable {
     /// Ticks until the next one that may have an effect. Valid only directly after a tick, and until any other input.
     package var quietTicks: Int {
         guard role == .leader else { return mayCampaign ? max(1, electionTimeout - elapsed) : options.electionTicks }
-        if members.list.contains(where: { $0.role == .joining }) { return 1 }
+        if members.list.contains(where: { $0.role == .joining }) || progress.keys.contains(where: lacksCommit) {
+            return 1
+        }
         let transferEnd = transfer.map { options.electionTicks + 1 - $0.elapsed } ?? .max
         return max(1, min(options.heartbeatTicks - heartbeatElapsed, options.electionTicks - elapsed, transferEnd))
     }

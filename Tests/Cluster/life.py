@@ -91,6 +91,18 @@ def changing(c):
     refused("there is no such thing: exit status 3", "no such", 3, lambda: c.ask("n1", "get", "port", "acme/web/z"))
 
 
+def alternating(c):
+    leader = c.leader()
+    follower = next(name for name in ("n1", "n2", "n3") if name != leader)
+    statuses = []
+    for number in range(40):
+        statuses += [
+            c.request(leader, "PUT", f"/v1/routers/turns/r{number}", {})[0],
+            c.request(follower, "PUT", f"/v1/ports/turns/r{number}/p", {"addresses": ["10.0.0.1/24"]})[0],
+            c.request(follower, "DELETE", f"/v1/routers/turns/r{number}?cascade=true")[0]]
+    check("a follower builds on what the leader has just acknowledged", statuses == [201, 201, 200] * 40)
+
+
 def print_problem(answer):
     status, body = answer
     raise Refused(1 if status == 422 else 0, str(body))
@@ -391,7 +403,7 @@ def main(binary):
     with tempfile.TemporaryDirectory(prefix="selvage-life-") as directory:
         c = Cluster(binary, directory)
         try:
-            for part in (growing, changing, failing, strangers, access, figures, impostors, strange_certificates, rotating, recovering):
+            for part in (growing, changing, alternating, failing, strangers, access, figures, impostors, strange_certificates, rotating, recovering):
                 part(c)
         except BaseException:
             for name in sorted(os.listdir(directory)):

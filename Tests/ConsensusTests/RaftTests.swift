@@ -96,16 +96,19 @@ private struct Member {
         member.step(.propose([[1]], number: 5))
         #expect(announced == [4] && member.raft.isReplicating)
         member.receive(2, term: term, .appended(5))
-        #expect(announced.isEmpty && !member.raft.isReplicating)
+        #expect(announced.isEmpty && !member.raft.isReplicating && member.raft.quietTicks == 1)
         member.step(.tick)
         #expect(announced == [5])
         commit(6)
         #expect(announced.isEmpty)
+        member.step(.propose([[1]], number: 7))
         member.step(.announce)
-        #expect(announced == [6], "somebody waits")
+        #expect(announced == [6], "somebody waits, so a heartbeat repeats what the entries said")
+        member.receive(2, term: term, .appended(7))
+        #expect(announced == [7])
         for _ in 0..<2 { member.step(.tick) }
-        commit(7)
-        #expect(announced == [7], "the series has ended")
+        commit(8)
+        #expect(announced == [8], "the series has ended")
     }
 
     @Test func `voters are settled only when the old majority is needed no more`() {

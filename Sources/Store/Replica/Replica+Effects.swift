@@ -61,7 +61,7 @@ extension Replica {
         }
     }
 
-    /// A leader announces each commit by a heartbeat. The same answer again within a tick would tell it nothing.
+    /// A leader announces urgent commits by heartbeats. The same answer again within a tick would tell it nothing.
     private func send(_ message: Message) {
         if case .heartbeatAnswer = message.body {
             let now = NIODeadline.now()

@@ -353,6 +353,12 @@ extension Replica {
         .get()
     }
 
+    /// A ``barrier(timeout:)`` only if this node has received entries that it hasn't applied. For changes that are made from the
+    /// local state: in a series of changes, the leader may have acknowledged these entries a tick or two ago.
+    package func catchUp() async throws {
+        if lastFollowed.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
+    }
+
     private func ask(_ barrier: Barrier) {
         guard raft.status.leader != nil else { return waitingBarriers.append(barrier) }
         var barrier = barrier

@@ -95,6 +95,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
     let hasReaders = Atomic(false)
+    /// The last entry of the log, while this node follows; otherwise 0.
+    let lastFollowed = Atomic<LogIndex>(0)
     let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
     private let leadership = Mutex<Status>(Status(role: .follower, term: 0, leader: nil))
 
@@ -349,7 +351,11 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     }
 
     private func applied(_ applied: [Applied]) {
-        if applied.contains(where: { $0.changesCluster }) { follow(stateApplier.state) }
+        if applied.contains(where: { $0.changesCluster }) {
+            follow(stateApplier.state)
+            // Keys and members are used without asking the leader first.
+            step(.announce)
+        }
         for one in applied {
             guard let session = one.session, let outcome = one.outcome, isOwn(session.client) else { continue }
             answered(session, outcome)
