@@ -42,7 +42,7 @@ static inline int cossl_use_version(SSL_CTX *context, int oldest)
     return SSL_CTX_set_min_proto_version(context, oldest);
 }
 static inline void cossl_use_no_tickets(SSL_CTX *context) { SSL_CTX_set_options(context, SSL_OP_NO_TICKET); }
-// Sessions keep their buffers: allocating 16 KB for each record costs more than encrypting a short one.
+// Sessions keep their buffers: with SSL_MODE_RELEASE_BUFFERS each record, however short, allocates 16 KB.
 static inline void cossl_allow_partial_writes(SSL_CTX *context)
 {
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);

@@ -6,8 +6,8 @@ import TLS
 
 /// A client connection. Handles one request at a time, and answers in order.
 ///
-/// SwiftNIO parses the requests. Its handlers for responses, pipelining and idle time aren't used: they took a quarter of the
-/// time of a small request.
+/// SwiftNIO parses the requests. Its handlers for responses, pipelining and idle time aren't used: they cost two system calls
+/// and several allocations for each request.
 final class HTTPConnection: ChannelDuplexHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = Never

@@ -27,7 +27,7 @@ extension String {
         }
     }
 
-    /// Like `init(validating:as:)`, which is generic and takes several times as long for ASCII.
+    /// Like `init(validating:as:)`, but quicker for ASCII.
     package init?(utf8 bytes: [UInt8], _ range: Range<Int>) {
         let text = bytes.withUnsafeBufferPointer { all in
             let part = UnsafeBufferPointer(rebasing: all[range])

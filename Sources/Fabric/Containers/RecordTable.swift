@@ -2,7 +2,7 @@
 
 /// The records of a ``Fabric``, read where they are. Valid while that fabric exists.
 ///
-/// An array hands out copies. A port's record has 120 bytes, of which each step of a simulation reads a few.
+/// An array hands out copies. A port's record has over 100 bytes, of which each step of a simulation reads a few.
 @usableFromInline
 package struct RecordTable<Record: Sendable> {
     @usableFromInline let all: UnsafeBufferPointer<Record>

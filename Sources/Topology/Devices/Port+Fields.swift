@@ -11,7 +11,7 @@ extension Port: ObjectType {
         },
         Column("mac"), Column("tunnelKey", title: "TUNNEL KEY"),
     ]
-    // Fields that most ports have are read by closures: a key path to a computed property takes ten times as long.
+    // Fields that most ports have are read by closures: a key path to a computed property is interpreted on each use.
     package static let fields: [Field] = [
         Field("kind", .choice, "Kind of its device", get: \.kind).only(in: .api).always().usually(""),
         Field("enabled", .flag, "A disabled port drops everything", get: \.isEnabled, set: { $0.isEnabled = $1 })
