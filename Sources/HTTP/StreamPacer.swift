@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import NIOCore
 
-/// Runs the writes of streams in turns of a few milliseconds. An event loop looks at its sockets only when it has no task, which
+/// Runs the writes of streams in short turns. An event loop looks at its sockets only when it has no task, which
 /// is never while hundreds of watchers catch up.
 final class StreamPacer: @unchecked Sendable {  // confined to `loop`
     private let loop: any EventLoop
     private var waiting = CircularBuffer<() -> Void>()
-    private static let turn = TimeAmount.milliseconds(2)
-    private static let pause = TimeAmount.microseconds(500)
+    private static let turn = TimeAmount.milliseconds(1)
+    private static let pause = TimeAmount.milliseconds(1)
 
     init(_ loop: any EventLoop) { self.loop = loop }
 
