@@ -56,6 +56,7 @@ package final class HTTPServer: Sendable {
                     if let address = channel.remoteAddress?.ipAddress, !addresses.admit(channel, of: address) {
                         throw ChannelError.ioOnClosedChannel
                     }
+                    // The bootstrap puts connections on the loops of `group` only.
                     guard let (_, pacer, executor) = loops.first(where: { $0.loop === channel.eventLoop }) else {
                         preconditionFailure("a connection on a loop of another group")
                     }

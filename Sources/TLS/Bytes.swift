@@ -9,7 +9,7 @@ package enum Cryptography {
         return digest
     }
 
-    /// Looking it up takes longer than hashing a key. It never changes, and is never freed.
+    /// Looking it up takes longer than hashing a key. Safe on all threads: it never changes, and is never freed.
     private nonisolated(unsafe) static let sha256Method = EVP_MD_fetch(nil, "SHA256", nil)
 
     /// Unpredictable random bytes.

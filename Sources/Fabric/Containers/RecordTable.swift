@@ -12,6 +12,7 @@ package struct RecordTable<Record: Sendable> {
 
     @inlinable @inline(__always)
     package subscript(_ index: Int) -> InPlace<Record> {
+        // Indices come from the same fabric, never from packets. This is the check that an array makes.
         guard UInt(bitPattern: index) < UInt(bitPattern: all.count) else { preconditionFailure("no such record") }
         return InPlace(all.baseAddress.unsafelyUnwrapped + index)
     }

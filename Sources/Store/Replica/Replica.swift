@@ -259,7 +259,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     func notify(_ changes: StateChanges) { for observer in observers.withLock({ $0 }) { observer(changes) } }
 
-    /// Somebody waits until all nodes have the changes so far. In a series of changes, that may otherwise take two ticks longer.
+    /// Somebody waits until all nodes have the changes so far. In a series of changes, that may otherwise take up to two ticks longer.
     package func hurry() { loop.execute { [self] in step(.announce) } }
 
     /// The latest start number of each node that has connected.

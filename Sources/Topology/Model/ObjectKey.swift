@@ -29,8 +29,7 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     }
     package static func host(_ name: String) -> ObjectKey { ObjectKey(Host.kind, parts: name) }
 
-    package var parts: ArraySlice<String> { [first, second, third].prefix(kind.naming.rawValue) }
-    /// The same without an array.
+    /// A part of the name, from 0.
     package func part(_ index: Int) -> String { index == 0 ? first : index == 1 ? second : third }
     /// As in `acme/web/vm1`.
     package var name: String {

@@ -54,7 +54,7 @@ package final class ObjectKind: Sendable, Hashable {
     package let code: UInt8
     /// As in `port-group`.
     package let name: String
-    /// As in `port group`.
+    /// The name in messages, such as `port group`.
     package let words: String
     package let naming: Naming
     package let layout: Layout
