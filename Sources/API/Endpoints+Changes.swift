@@ -60,6 +60,7 @@ struct ChangeEndpoints {
                 conditions.append(.revision(key, condition["revision"]?.text.flatMap(UInt64.init) ?? 0))
             }
             var operations: [Transaction.Operation] = []
+            try await node.replica.catchUp()
             let topology = node.replica.state.topology
             for operation in call.json["operations"]?.items ?? [] {
                 let key = try ChangeEndpoints.key(operation)

@@ -63,8 +63,11 @@ extension ChangeEndpoints {
         // Send a heartbeat, or proxies may close the silent connection.
         let clock = AsyncStream<Void> { continuation in
             let task = Task {
-                while !Task.isCancelled {
-                    try? await Task.sleep(for: .seconds(min(10, max(1, seconds ?? 10))))
+                var due = ContinuousClock.now
+                while !Task.isCancelled, due != deadline {
+                    due = .now + .seconds(10)
+                    if let deadline { due = min(due, deadline) }
+                    try? await Task.sleep(until: due)
                     continuation.yield()
                 }
             }

@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """The life of a cluster of real nodes, from its founding to its recovery; and what it does with strangers.   life.py BINARY"""
+import contextlib
 import json
 import os
 import select
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -14,7 +16,7 @@ import time
 from prometheus_client.parser import text_string_to_metric_families
 
 from checks import check, finish, refused
-from cluster import Cluster, Refused, wait_for
+from cluster import Cluster, Refused, UnixConnection, wait_for
 
 
 def put(c, node, name, timeout=15):
@@ -91,16 +93,37 @@ def changing(c):
     refused("there is no such thing: exit status 3", "no such", 3, lambda: c.ask("n1", "get", "port", "acme/web/z"))
 
 
-def alternating(c):
+def lagging(c):
     leader = c.leader()
     follower = next(name for name in ("n1", "n2", "n3") if name != leader)
-    statuses = []
-    for number in range(40):
-        statuses += [
-            c.request(leader, "PUT", f"/v1/routers/turns/r{number}", {})[0],
-            c.request(follower, "PUT", f"/v1/ports/turns/r{number}/p", {"addresses": ["10.0.0.1/24"]})[0],
-            c.request(follower, "DELETE", f"/v1/routers/turns/r{number}?cascade=true")[0]]
-    check("a follower builds on what the leader has just acknowledged", statuses == [201, 201, 200] * 40)
+
+    def behind(first, method, path, body=None):
+        """Asks the follower, which was paused while the leader acknowledged the `first` request."""
+        process, connection = c.processes[follower], UnixConnection(c.socket(follower), 15)
+        connection.request("GET", "/healthz")
+        connection.getresponse().read()
+        process.send_signal(signal.SIGSTOP)
+        try:
+            assert c.request(leader, "PUT", *first)[0] == 201, first
+            connection.request(method, path, None if body is None else json.dumps(body), {"Content-Type": "application/json"})
+        finally:
+            process.send_signal(signal.SIGCONT)
+        with contextlib.closing(connection):
+            answer = connection.getresponse()
+            return answer.status, json.load(answer)
+
+    port = {"addresses": ["10.0.0.1/24"]}
+    for name in (f"turns/r{number}" for number in range(10)):
+        operation = {"kind": "port", "name": f"{name}c/p", "action": "put", "port": port}
+        answers = [
+            behind((f"/v1/routers/{name}a", {}), "PUT", f"/v1/ports/{name}a/p", port),
+            behind((f"/v1/routers/{name}b", {}), "POST", "/v1/ports", {"name": f"{name}b/p", **port}),
+            behind((f"/v1/routers/{name}c", {}), "POST", "/v1/transactions", {"operations": [operation]}),
+            behind((f"/v1/routers/{name}d", {}), "PUT", f"/v1/routers/{name}d", {}),
+            behind((f"/v1/ports/{name}d/p", port), "DELETE", f"/v1/routers/{name}d?cascade=true")]
+        assert [status for status, _ in answers] == [201, 201, 200, 200, 200], answers
+        assert answers[-1][1]["dependents"] == [f"port {name}d/p"], answers
+    check("a follower that lags builds on what the leader has acknowledged")
 
 
 def print_problem(answer):
@@ -403,7 +426,7 @@ def main(binary):
     with tempfile.TemporaryDirectory(prefix="selvage-life-") as directory:
         c = Cluster(binary, directory)
         try:
-            for part in (growing, changing, alternating, failing, strangers, access, figures, impostors, strange_certificates, rotating, recovering):
+            for part in (growing, changing, lagging, failing, strangers, access, figures, impostors, strange_certificates, rotating, recovering):
                 part(c)
         except BaseException:
             for name in sorted(os.listdir(directory)):

@@ -64,8 +64,11 @@ extension Replica {
         nextNumber += 1
         proposed[number] = all.map { $0.origin }
         step(.propose(all.map { $0.bytes }, number: number))
-        // Another node answers its client only when it learns of the commit.
-        if all.contains(where: { if case .remote = $0.origin { true } else { false } }) { step(.announce) }
+        if raft.status.role == .leader, all.contains(where: { if case .remote = $0.origin { true } else { false } }) {
+            acknowledgedElsewhere.store(raft.last.index, ordering: .releasing)
+            // The other node answers its client only when it learns of the commit.
+            step(.announce)
+        }
         guard isInRound else { return }
         isGathering = true
         inbox.withLock { $0.watch() }

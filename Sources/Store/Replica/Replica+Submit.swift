@@ -242,8 +242,8 @@ extension Replica {
     /// Sends everything that waits to a new leader.
     func retrySubmissions() {
         for serial in submissions.keys.sorted() { sendToLeader(serial) }
-        let waiting = waitingBarriers
-        waitingBarriers.removeAll()
+        let waiting = waitingBarriers + barriers.values
+        (waitingBarriers, barriers) = ([], [:])
         for barrier in waiting { ask(barrier) }
     }
 
@@ -353,10 +353,10 @@ extension Replica {
         .get()
     }
 
-    /// A ``barrier(timeout:)`` only if this node has received entries that it hasn't applied. For changes that are made from the
-    /// local state: in a series of changes, the leader may have acknowledged these entries a tick or two ago.
+    /// Waits until this node has applied every change that any node has acknowledged. For changes that are made from the local
+    /// state. A leader usually has them already; only a ``barrier(timeout:)`` can tell a follower.
     package func catchUp() async throws {
-        if lastFollowed.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
+        if acknowledgedElsewhere.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
     }
 
     private func ask(_ barrier: Barrier) {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import NIOCore
-import Synchronization
 
 /// Counts the ticks of the consensus.
 struct TickClock: Sendable {
@@ -46,7 +45,6 @@ extension Replica {
         if !mayWait { applyCommitted() }
         var effects: [Effect] = []
         raft.step(input, &effects)
-        lastFollowed.store(raft.status.role == .follower ? raft.last.index : 0, ordering: .releasing)
         for effect in effects {
             perform(effect)
             if !mayWait { applyCommitted() }

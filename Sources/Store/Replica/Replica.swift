@@ -95,8 +95,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
     let hasReaders = Atomic(false)
-    /// The last entry of the log, while this node follows; otherwise 0.
-    let lastFollowed = Atomic<LogIndex>(0)
+    /// The last entry that another node may acknowledge before this one has applied it. Any, unless this node leads.
+    let acknowledgedElsewhere = Atomic<LogIndex>(.max)
     let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
     private let leadership = Mutex<Status>(Status(role: .follower, term: 0, leader: nil))
 
@@ -335,6 +335,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     }
 
     func changed(_ status: Status) {
+        acknowledgedElsewhere.store(status.role == .leader ? raft.last.index : .max, ordering: .releasing)
         leadership.withLock { $0 = status }
         if status.leader != announced?.leader || status.role != announced?.role {
             switch status.role {
