@@ -77,7 +77,7 @@ package final class Agent: Sendable {
     ///   - onMachines: called when ``machines`` has MACs to take; on packet threads, so it must not block.
     ///   - onDetours: called when the detours of ``reach()`` change; on any thread.
     ///   - say: receives log lines for operators.
-    /// - Throws: ``SystemError`` if there is no file descriptor left.
+    /// - Throws: ``SystemError`` if no thread can be started.
     package init(
         host: String, datapath: any Datapath, logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
@@ -96,8 +96,8 @@ package final class Agent: Sendable {
         control = Mutex(Control(fabric: Fabric(Topology(), localHost: host)))
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
-        prober = try PathProber(
-            send: { announcer.tellFirst(.probe($0)) },
+        prober = PathProber(
+            wake: { datapath.wake() },
             changed: { [state] news in
                 if news.isLatest { state.setUnreachable(Set(news.dead.map(Tag.host))) }
                 let tags = news.changed.map { Tag.path(host: .host($0)) } + news.rerouted.map(Tag.host)
@@ -126,7 +126,6 @@ package final class Agent: Sendable {
             announcer.threads.withLock { $0 = threads }
         }
         followRoutes()
-        _ = try NamedThread("sel-paths") { [prober] in prober.run() }
     }
 
     package func setReplication(_ replication: FlowReplication, peers: [String: PeerID]) {

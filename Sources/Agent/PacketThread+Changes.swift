@@ -13,6 +13,9 @@ import Wire
 extension PacketThread {
     package func wake(_ thread: any DatapathThread) {
         now = clock()
+        if index == 0, let prober {
+            for probe in prober.tick(now: now) { thread.execute(probe.actions, on: OwnedPacket(bytes: probe.frame)) }
+        }
         let messages = mailbox.withLock { messages in
             let all = messages
             messages.removeAll()
@@ -40,8 +43,6 @@ extension PacketThread {
             case .report(let reply): reply.put(report(thread))
             case .check(let id, let reply): reply.put(flows.find(id).map { isStale(flows[$0]) } ?? false)
             case .count(let reply): reply.put(counters)
-            case .probe(let probes):
-                for probe in probes { thread.execute(probe.actions, on: OwnedPacket(bytes: probe.frame)) }
             case .deliver(let answer, let question): deliver(answer, to: question, thread, generation: 0)
             case .deliverAll(let frames, let port):
                 guard let index = epoch.fabric.port(port) else { continue }
@@ -81,6 +82,8 @@ extension PacketThread {
             }
         }
     }
+
+    package var nextWake: UInt64? { index == 0 ? prober?.due : nil }
 
     func adopt(_ epoch: Epoch, _ changed: Set<Tag>, _ thread: any DatapathThread) {
         if epoch.fabric.lineage != self.epoch.fabric.lineage {

@@ -36,7 +36,6 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case check(FlowID, Reply<Bool>)
         case count(Reply<AgentCounters>)
         case rules(Reply<[RuleReport]>)
-        case probe([Probe])
         /// Send a machine the answer to its DNS question.
         case deliver([UInt8], to: NameQuestion)
         /// Send frames of a bridge out of a port of this host.
@@ -59,7 +58,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Whether threads share flows. Then this thread also installs those for the return direction.
     let sharesFlows: Bool
     let state: StateTable
-    /// Receives BFD packets of other hosts.
+    /// Receives BFD packets of other hosts. Thread 0 also sends its packets.
     let prober: PathProber?
     let clock: @Sendable () -> UInt64
     let broadcast: @Sendable (Message) -> Void

@@ -9,7 +9,7 @@ import Topology
 import Wire
 
 /// A BFD frame, and the actions that send it.
-package struct Probe: Sendable {
+struct Probe: Sendable {
     var frame: [UInt8]
     var actions: [Action]
 }
@@ -17,6 +17,8 @@ package struct Probe: Sendable {
 /// Detects whether the tunnels to other hosts work, by BFD (RFC 5880, over UDP as in RFC 5881). The BFD packets go through the tunnels
 /// themselves, under a key of their own, so they test the path of tenants' packets. If the underlay has several equal routes, BFD tests one
 /// of them.
+///
+/// The first packet thread keeps the time and sends. So a host whose forwarding is stuck falls silent.
 package final class PathProber: Sendable {
     private struct Target: Sendable {
         var host: String
@@ -31,15 +33,13 @@ package final class PathProber: Sendable {
         var changeCount: UInt64 = 0
         /// Time when all other hosts know that this one stops, monotonic nanoseconds; `nil` while it runs.
         var end: UInt64?
-        /// Whether ``run()`` should end.
-        var isStopping = false
     }
 
     private let state: Mutex<State>
     /// Number of the latest news that was delivered.
     private let told = Mutex<UInt64>(0)
-    private let waker: Waker
-    private let send: @Sendable ([Probe]) -> Void
+    /// Has the first packet thread call ``tick(now:)`` soon.
+    private let wake: @Sendable () -> Void
     private let changed: @Sendable (News) -> Void
     /// Tunnels that packets avoid now.
     let avoided = AvoidedPaths()
@@ -63,15 +63,15 @@ package final class PathProber: Sendable {
     }
 
     init(
-        options: BFDOptions = BFDOptions(), send: @escaping @Sendable ([Probe]) -> Void,
+        options: BFDOptions = BFDOptions(), wake: @escaping @Sendable () -> Void,
         changed: @escaping @Sendable (News) -> Void
-    ) throws(SystemError) {
+    ) {
         state = Mutex(State(monitor: PathMonitor(options: options, seed: .random(in: .min ... .max))))
-        waker = try Waker()
-        self.send = send
+        self.wake = wake
         self.changed = changed
     }
 
+    /// The caller must wake the packet threads afterwards.
     func setPaths(_ topology: Topology, host: String, ports: [TunnelEnd: PortNumber]) {
         var targets: [TunnelPath: Target] = [:]
         for other in topology.hosts.keys where other != host {
@@ -87,25 +87,21 @@ package final class PathProber: Sendable {
             return updateChoice(&state)
         }
         tell(news)
-        waker.wake()
     }
 
-    /// Runs until ``stop()``, on a thread of its own.
-    func run() {
-        while true {
-            let (toSend, news, due) = state.withLock { state in
-                let effects = state.isStopping ? [] : state.monitor.tick(now: monotonicNanoseconds())
-                let hasChanged = effects.contains { if case .changed = $0 { true } else { false } }
-                return (
-                    probes(effects, state), hasChanged ? updateChoice(&state) : nil,
-                    state.isStopping ? nil : state.monitor.nextDue
-                )
-            }
-            if !toSend.isEmpty { send(toSend) }
-            tell(news)
-            guard let due else { return }
-            waker.wait(until: due)
+    /// The time of the next call of ``tick(now:)``, monotonic nanoseconds.
+    var due: UInt64 { state.withLock { $0.monitor.nextDue } }
+
+    /// Does the work that is due, and returns the probes to send.
+    func tick(now: UInt64) -> [Probe] {
+        let (toSend, news) = state.withLock { state -> ([Probe], News?) in
+            guard now >= state.monitor.nextDue else { return ([], nil) }
+            let effects = state.monitor.tick(now: now)
+            let hasChanged = effects.contains { if case .changed = $0 { true } else { false } }
+            return (probes(effects, state), hasChanged ? updateChoice(&state) : nil)
         }
+        tell(news)
+        return toSend
     }
 
     /// Announces to the other hosts that this one stops.
@@ -113,26 +109,14 @@ package final class PathProber: Sendable {
         state.withLock { state in
             if state.end == nil { state.end = state.monitor.stop(now: monotonicNanoseconds()) }
         }
-        waker.wake()
+        wake()
     }
 
-    /// Ends ``run()``. Returns when the other hosts know that this one stops, even if packets were lost.
+    /// Returns when the other hosts know that this one stops, even if packets were lost. The packet threads must still run.
     func stop() {
         retire()
-        let end = state.withLock { state in
-            state.isStopping = true
-            return state.end ?? 0
-        }
-        waker.wake()
-        while true {
-            let now = monotonicNanoseconds()
-            let (toSend, due) = state.withLock { state in
-                (probes(state.monitor.tick(now: now), state), min(end, state.monitor.nextDue))
-            }
-            if !toSend.isEmpty { send(toSend) }
-            if now >= end { return }
-            if due > now { usleep(UInt32((due - now) / 1000 + 1)) }
-        }
+        let end = state.withLock { $0.end ?? 0 }
+        while case let now = monotonicNanoseconds(), now < end { usleep(UInt32((end - now) / 1000 + 1)) }
     }
 
     /// Takes a BFD packet that arrived through a tunnel. Called on packet threads.
@@ -150,13 +134,14 @@ package final class PathProber: Sendable {
                 encapsulation: encapsulation, local: IPAddress(high: local.0, low: local.1, family: .ipv4)),
             remote: IPAddress(high: remote.0, low: remote.1, family: .ipv4))
         let now = monotonicNanoseconds()
-        let (news, isDue) = state.withLock { state in
+        let (news, isSooner) = state.withLock { state in
             // Probes come all the time, changes hardly ever.
+            let due = state.monitor.nextDue
             let hasChanged = !state.monitor.receive(control, on: path, now: now).isEmpty
-            return (hasChanged ? updateChoice(&state) : nil, state.monitor.nextDue <= now)
+            return (hasChanged ? updateChoice(&state) : nil, state.monitor.nextDue < due)
         }
         tell(news)
-        if isDue { waker.wake() }
+        if isSooner { wake() }
     }
 
     /// Chooses the tunnels that packets use. Returns `nil` if nothing changed.

@@ -107,6 +107,13 @@ public protocol UpcallHandler: AnyObject {
     func upcall(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread)
     /// Called after ``Datapath/wake()``, and at least every ``UpcallHandlerTiming/tickMilliseconds``.
     func wake(_ thread: any DatapathThread)
+    /// An earlier time for the next call of ``wake(_:)``, monotonic nanoseconds. Read after each of these calls.
+    var nextWake: UInt64? { get }
+}
+
+extension UpcallHandler {
+    /// None.
+    public var nextWake: UInt64? { nil }
 }
 
 /// Timing of calls to handlers.

@@ -37,6 +37,7 @@ final class JournalInbox: Sendable {
         }
     }
 
+    var isEmpty: Bool { waiting.withLock { $0.ends.isEmpty } }
     var dropped: UInt64 { waiting.withLock { $0.dropped } }
 }
 
@@ -66,6 +67,8 @@ package final class JournalWriter: Sendable {
     private let busyTimeoutMilliseconds: Int32
     /// Pause between writes, microseconds.
     private static let interval: UInt32 = 100_000
+    /// Longest sleep without rows. Old rows are cleared away after it.
+    private static let idleSeconds = 5
     /// Attempts to open a locked file at start. Each takes ``Database/busyTimeoutMilliseconds``.
     private static let attempts = 5
 
@@ -96,7 +99,8 @@ package final class JournalWriter: Sendable {
 
     /// Writes the waiting rows and ends the thread.
     package func stop() {
-        if isStopping.exchange(true, ordering: .acquiringAndReleasing) { return }
+        if isStopping.exchange(true, ordering: .sequentiallyConsistent) { return }
+        table.replicationLog.journalBell.ring()
         _ = ended.take()
     }
 
@@ -169,6 +173,10 @@ package final class JournalWriter: Sendable {
             }
             if isLast { return }
             usleep(JournalWriter.interval)
+            table.replicationLog.journalBell.wait(seconds: JournalWriter.idleSeconds) {
+                isWaiting || cursor <= table.head || !inbox.isEmpty
+                    || isStopping.load(ordering: .sequentiallyConsistent)
+            }
         }
     }
 

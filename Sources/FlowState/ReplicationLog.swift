@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Gossip
+import Linux
 import Synchronization
 
 /// Log entries that one packet made, as up to four ranges. Entries of other packets may lie between them. The fixed size avoids
@@ -50,11 +51,14 @@ package struct NewLogEntries: Sendable {
 /// Lock order: first the table, then `replicator`. A row and its log entry change together under the table's lock.
 final class ReplicationLog: Sendable {
     let replicator = Mutex(Replicator())
+    /// Wakes the writer of the journal, for rows of any host.
+    let journalBell = Bell()
 
     /// Appends an entry for a changed row and returns its number.
     func append(_ handle: RowHandle, _ isShared: Bool, _ newEntries: inout NewLogEntries) -> UInt64 {
         let entry = replicator.withLock { $0.append(handle.bits, isShared: isShared) }
         newEntries.add(entry)
+        journalBell.ring()
         return entry
     }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Gossip
+import Linux
 import Synchronization
 import Wire
 
@@ -17,7 +18,10 @@ extension StateTable {
             if unreachable.isEmpty { return }
             for tag in news { unreachable[tag] = nil }
         }
-        if let journal = journal.withLock({ $0 }) { journal.add(bytes, ends) }
+        if let journal = journal.withLock({ $0 }) {
+            journal.add(bytes, ends)
+            replicationLog.journalBell.ring()
+        }
     }
 
     /// Merges rows. Adds the end of each to `ends`.

@@ -34,7 +34,7 @@ final class CollectorService: NodeService {
                 }
             }
             context.replica.alarm("collector", problem)
-        } while (try? await Task.sleep(for: .seconds(1))) != nil
+        } while await Beat.next(.seconds(1))
     }
 
     /// The `keep` of the ports whose interfaces are gone, by interface.

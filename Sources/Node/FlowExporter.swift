@@ -30,7 +30,7 @@ final class FlowExporter: NodeService {
     func run() async {
         while !Task.isCancelled {
             export()
-            try? await Task.sleep(for: FlowExporter.interval)
+            await Beat.next(FlowExporter.interval)
         }
         export(isLast: true)
     }

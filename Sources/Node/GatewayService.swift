@@ -196,7 +196,7 @@ final class GatewayService: NodeService {
         var looked = ContinuousClock.now
         while !Task.isCancelled {
             let isIdle = running.withLock { $0.daemons.isEmpty }
-            try? await Task.sleep(for: isIdle ? Self.pauseWithoutDaemons : Self.interval)
+            await Beat.next(isIdle ? Self.pauseWithoutDaemons : Self.interval)
             // Routes of an uplink without a daemon are leftovers of an earlier run that other hosts still replicate.
             if ContinuousClock.now - looked > Self.idleInterval {
                 looked = .now

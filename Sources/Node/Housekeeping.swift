@@ -52,7 +52,7 @@ final class Housekeeping: NodeService {
                 if !(error is StoreRefusal) { context.say("warning: housekeeping: \(error)") }
             }
             round += 1
-            try? await Task.sleep(for: round < 5 ? .milliseconds(300) : Housekeeping.interval)
+            await Beat.next(round < 5 ? .milliseconds(300) : Housekeeping.interval)
         }
     }
 

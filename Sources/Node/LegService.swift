@@ -31,7 +31,7 @@ final class LegService: NodeService {
     /// Services that listen on a leg's address start after the node.
     func start() { update() }
 
-    func run() async { while (try? await Task.sleep(for: .seconds(1))) != nil { update() } }
+    func run() async { while await Beat.next(.seconds(1)) { update() } }
 
     /// Returns the failures by bridge. They are tried again with the next call.
     @discardableResult

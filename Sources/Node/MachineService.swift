@@ -69,7 +69,7 @@ final class MachineService: NodeService {
             let current = (follower.applied, context.replica.state.format)
             if current != seen { look() } else if context.agent.machines.hasNews { wake.yield() }
             seen = current
-            try? await Task.sleep(for: MachineService.watchInterval)
+            await Beat.next(MachineService.watchInterval)
         }
     }
 

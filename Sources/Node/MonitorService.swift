@@ -154,7 +154,7 @@ final class MonitorService: NodeService {
         var plan = MonitorPortPlan()
         while !Task.isCancelled {
             let isIdle = context.replica.state.topology.pools.isEmpty
-            try? await Task.sleep(for: isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
+            await Beat.next(isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
             renew()
             guard context.replica.agreement.role == .leader else {
                 if plan.settled != nil || !plan.refused.isEmpty { context.replica.alarm("monitor-ports", nil) }

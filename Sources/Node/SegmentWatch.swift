@@ -33,7 +33,7 @@ final class SegmentWatch: NodeService {
         while !Task.isCancelled {
             let hasSegments = !context.agent.topology.ports.shared.isEmpty
             if hasSegments { look() } else { carrying.withLock { $0.removeAll() } }
-            try? await Task.sleep(for: hasSegments ? Self.interval : Self.idleInterval)
+            await Beat.next(hasSegments ? Self.interval : Self.idleInterval)
         }
     }
 

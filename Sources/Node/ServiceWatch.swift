@@ -36,7 +36,7 @@ final class ServiceWatch: NodeService {
     func run() async {
         while !Task.isCancelled {
             look()
-            try? await Task.sleep(for: ServiceWatch.interval)
+            await Beat.next(ServiceWatch.interval)
         }
     }
 

@@ -209,7 +209,7 @@ final class StateService: NodeService, ReplicationSource {
             }
             group.addTask { [self] in
                 while !Task.isCancelled {
-                    try? await Task.sleep(for: StateService.rounds)
+                    await Beat.next(StateService.rounds)
                     // First retry full comparisons that failed.
                     let owed = progress.withLock { $0.owed.filter($0.peers.keys.contains) }
                     for peer in owed { toCompare.yield((peer, true)) }

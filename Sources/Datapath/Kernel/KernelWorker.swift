@@ -87,22 +87,22 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     // MARK: - The loop
 
     func run() {
-        var nextTick: UInt64 = 0
+        var schedule = WakeSchedule()
         while !isStopping.load(ordering: .relaxed) {
             var polls = [
                 pollfd(fd: upcallSocket.descriptor, events: Int16(POLLIN), revents: 0),
                 pollfd(fd: wakeup.number, events: Int16(POLLIN), revents: 0),
             ]
-            poll(&polls, 2, UpcallHandlerTiming.tickMilliseconds)
+            poll(&polls, 2, schedule.milliseconds(now: cl_monotonic_ns()))
             let isWoken = polls[1].revents != 0
             if isWoken { cl_eventfd_drain(wakeup.number) }
             // Upcalls that arrived meanwhile are served without polling.
             var rounds = 0
             while polls[0].revents != 0, rounds < KernelLimits.roundsBetweenPolls, serve() { rounds += 1 }
             let now = cl_monotonic_ns()
-            if isWoken || now >= nextTick {
-                nextTick = now + UInt64(UpcallHandlerTiming.tickMilliseconds) * 1_000_000
+            if isWoken || schedule.isDue(now: now) {
                 handler?.wake(self)
+                schedule.called(now: now, wanted: handler?.nextWake)
                 send()
                 drainRefusals()
             }

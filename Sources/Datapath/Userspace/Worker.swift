@@ -177,7 +177,8 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
         var data = [UInt64](repeating: 0, count: 64)
         var events = [UInt32](repeating: 0, count: 64)
         var active: [UInt32] = []
-        var nextTick: UInt64 = 0
+        var schedule = WakeSchedule()
+        var nextSample: UInt64 = 0
         var nextLook: UInt64 = 0
         cl_run_soon()
         var locality = Locality()
@@ -188,7 +189,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
             let idleSince = now
             let ready = cl_epoll_wait(
                 epoll.number, &data, &events, 64,
-                active.isEmpty ? (locality.wantsQuiet ? 1 : UpcallHandlerTiming.tickMilliseconds) : 0)
+                active.isEmpty ? (locality.wantsQuiet ? 1 : schedule.milliseconds(now: now)) : 0)
             if ready == 0, locality.wantsQuiet { locality.moveInQuiet() }
             var isWoken = false
             for index in 0..<max(0, Int(ready)) {
@@ -213,7 +214,8 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
             }
             if !active.isEmpty, locality.isHeld { locality.letGo() }
             now = cl_monotonic_ns()
-            if now >= nextTick {
+            if now >= nextSample {
+                nextSample = now + WakeSchedule.tick
                 locality.tick(wakes: wakes, packets: packets, now: now)
                 (wakes, packets) = (0, 0)
             }
@@ -221,9 +223,9 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
                 nextLook = now + 1_000_000_000
                 mendRings()
             }
-            if isWoken || now >= nextTick {
-                nextTick = now + UInt64(UpcallHandlerTiming.tickMilliseconds) * 1_000_000
+            if isWoken || schedule.isDue(now: now) {
                 handler?.wake(self)
+                schedule.called(now: now, wanted: handler?.nextWake)
                 table.reorder()
                 flush()
             }

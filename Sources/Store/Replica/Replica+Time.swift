@@ -54,7 +54,7 @@ extension Replica {
     private func applyCommitted() {
         guard !committed.isEmpty else { return }
         stateApplier.apply(committed)
-        committed = []
+        (committed, isUnflushed) = ([], true)
     }
 
     private func countTicks() {
@@ -84,11 +84,22 @@ extension Replica {
         proposeBatch()
         tickSubmissions()
         reconcileMembers()
-        if ticksSinceFlush >= Replica.flushTicks {
-            ticksSinceFlush = 0
+        if ticksSinceFlush >= Replica.flushTicks, isUnflushed {
+            (ticksSinceFlush, isUnflushed) = (0, false)
             stateApplier.flushLater()
         }
-        wake(in: waitingBarriers.isEmpty ? max(1, min(raft.quietTicks, Replica.longestPause)) : 1)
+        wake(in: pause)
+    }
+
+    /// Ticks until the timer has work again.
+    private var pause: Int {
+        if !waitingBarriers.isEmpty { return 1 }
+        // The only member of a cluster owes no heartbeats.
+        let isAlone = raft.status.role == .leader && raft.members.all.count == 1
+        if isAlone, !isUnflushed, submissions.isEmpty, stateApplier.applied == raft.last.index {
+            return configuration.options.electionTicks
+        }
+        return max(1, min(raft.quietTicks, Replica.longestPause))
     }
 }
 

@@ -79,6 +79,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     var timer: Scheduled<Void>?
     var isRetired = false
     var ticksSinceFlush = 0
+    /// Whether entries were applied since the state's file was last brought up to date.
+    var isUnflushed = false
     var alarms: [String: String] = [:]
     /// Nodes with the role of a voter, as of the last change of the cluster.
     var voters: Set<NodeID> = []
