@@ -81,7 +81,7 @@ extension Replica {
         timer = nil
         countTicks()
         if raft.status.leader != nil { leaderSeen = .now() }
-        proposeBatch()
+        proposeAtTick()
         tickSubmissions()
         reconcileMembers()
         if ticksSinceFlush >= Replica.flushTicks, isUnflushed {
@@ -93,7 +93,7 @@ extension Replica {
 
     /// Ticks until the timer has work again.
     private var pause: Int {
-        if !waitingBarriers.isEmpty { return 1 }
+        if isGathering || !waitingBarriers.isEmpty { return 1 }
         // The only member of a cluster owes no heartbeats.
         let isAlone = raft.status.role == .leader && raft.members.all.count == 1
         if isAlone, !isUnflushed, submissions.isEmpty, stateApplier.applied == raft.last.index {

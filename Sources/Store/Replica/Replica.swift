@@ -63,6 +63,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     var batch: [(bytes: [UInt8], origin: Origin)] = []
     /// Whether ``inbox`` or ``batch`` may hold changes that wait for the end of a round of replication.
     var isGathering = false
+    var roundSize = RoundSize()
+    var hasRoundInTick = false
     /// Entries that wait to be applied together with later ones.
     var committed: [Entry] = []
     var lastHeartbeatAnswer: (message: Message, sent: NIODeadline)?
@@ -200,7 +202,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             step(.receive(message))
             proposeAfterRound()
         }
-        transport.onProposal = { [unowned self] node, number, bytes in enqueue(remote: bytes, node, number) }
+        transport.onProposal = { [unowned self] node, number, bytes in
+            enqueue(remote: bytes, node, number)
+            if roundSize.wanted > 0 { proposeAfterRound() }
+        }
         transport.onRefusal = { [unowned self] number, refusal in refused([.local(number)], refusal) }
         transport.onLost = { [unowned self] node in step(.lost(node)) }
         transport.onConnected = { [unowned self] _ in retrySubmissions() }
