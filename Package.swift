@@ -123,6 +123,14 @@ let package = Package(
             ]),
         room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
 
+        // ... and who may ask for what, and the requests for single objects.
+        room(
+            "Endpoints",
+            [
+                "Wire", "Fields", "Topology", "Manifest", "Machines", "Store", "TLS", "Linux", "HTTP",
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
+            ], compact),
+
         // ... and what OpenStack's resources mean.
         room("Neutron", ["Wire", "Fields", "Topology", "Machines"], small),
 
@@ -158,7 +166,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP",
+                "HTTP", "Endpoints",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -167,12 +175,14 @@ let package = Package(
         room(
             "Founding",
             [
-                "Wire", "Topology", "Consensus", "Store", "TLS", "API", "Linux",
+                "Wire", "Topology", "Consensus", "Store", "TLS", "Endpoints", "API", "Linux",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ], small),
 
         // ... and how container runtimes and hypervisors connect their machines.
-        room("Runtimes", ["Wire", "Fields", "Topology", "Machines", "Store", "API", "Linux", "Netlink"], small),
+        room(
+            "Runtimes", ["Wire", "Fields", "Topology", "Machines", "Store", "Endpoints", "API", "Linux", "Netlink"],
+            small),
 
         // Floor 8: one node.
         room(
@@ -180,7 +190,8 @@ let package = Package(
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
                 "Datapath", "Manifest", "Machines", "Runtimes",
-                "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "API", "Founding", "Linux",
+                "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API", "Founding",
+                "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
             ], small),
 
@@ -188,7 +199,8 @@ let package = Package(
         room(
             "Lab",
             [
-                "Wire", "Store", "Fields", "Topology", "Manifest", "API", "Founding", "Gateway", "Linux", "Netlink",
+                "Wire", "Store", "Fields", "Topology", "Manifest", "Endpoints", "API", "Founding", "Gateway", "Linux",
+                "Netlink",
                 "CLinux",
             ],
             small),
@@ -197,7 +209,8 @@ let package = Package(
         room(
             "Command",
             [
-                "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "API", "Founding", "Lab",
+                "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding",
+                "Lab",
                 "Machines",
                 "Gateway", "Linux", "Netlink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
@@ -240,7 +253,7 @@ let package = Package(
         tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
         tests("Machines", ["Wire", "Fields", "Topology"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
-        tests("Command", ["API"]),
+        tests("Command", ["Endpoints", "API"]),
         tests("Node", ["Topology", "Founding", "TLS", "Linux"]),
         tests(
             "Store",
@@ -274,7 +287,8 @@ if let fuzzer {
             name: "selvage-fuzz",
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
-                "Manifest", "Agent", "Consensus", "Store", "TLS", "API", "Founding", "Node", "Machines", "Neutron",
+                "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
+                "Neutron",
                 "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"),
             ],

@@ -183,15 +183,3 @@ package struct KeyAnswer: Codable, Sendable {
     /// Whether a key of this name existed, whose secret is invalid now. Only in that response too.
     package var replaced: Bool?
 }
-
-/// Progress of a revision on the cluster's nodes.
-package struct WaitAnswer: Codable, Sendable, Equatable {
-    package var revision: UInt64
-    /// Nodes that have applied the revision, including their flows.
-    package var applied: [String] = []
-    /// Reachable nodes that didn't apply the revision in time.
-    package var lagging: [String] = []
-    package var unreachable: [String] = []
-
-    package init(revision: UInt64) { self.revision = revision }
-}

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import Endpoints
 import Fields
 import Store
 import Topology
 
 /// The operations of a node that the HTTP API uses.
-package protocol NodeInterface: Sendable {
-    var replica: Replica { get }
+package protocol NodeInterface: ReplicatedNode {
     var name: String { get }
     var reports: any ReportSource { get }
 
@@ -13,8 +13,6 @@ package protocol NodeInterface: Sendable {
     func forward(_ question: [UInt8], to host: String) async throws -> [UInt8]
     /// Returns the cluster's status as seen by this node and by the leader.
     func clusterStatus() async throws -> ClusterAnswer
-    /// Waits until every node that the leader can reach has applied a revision, including its flows.
-    func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
 
     /// Whether an interface of this host leads to a machine.
     func isPresent(_ interface: String) -> Bool

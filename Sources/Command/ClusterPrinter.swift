@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import API
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
 
 /// Prints the cluster's status.
 enum ClusterPrinter {

@@ -35,19 +35,26 @@ extension Record {
         let dialect = reading.dialect
         let given = dialect == .manifest ? Self.spelling.expand(value) : value
         let own = dialect == .api ? fields : fields.filter { $0.applies(self) }
-        func isKnown(_ name: String) -> Bool {
-            for field in own where field.key.name(in: dialect) == name {
-                if field.key.exists(in: dialect), !field.key.isInline { return true }
+        // Most fields are absent, so the search is by member. Bit n: field n modulo 64 may be there.
+        var (present, isKnown) = (UInt64(0), given.isObject || given.isNull)
+        for member in given.members {
+            var index = 0
+            while index < own.count, !own[index].isNamed(member.key, in: dialect) { index += 1 }
+            if index < own.count {
+                present |= 1 &<< UInt64(index)
+            } else if !others.contains(member.key) {
+                isKnown = false
             }
-            return others.contains(name)
         }
         // Listing all known keys would cost more than reading the record.
-        if !given.isObject && !given.isNull || !given.members.allSatisfy({ isKnown($0.key) }) {
+        if !isKnown {
             let known = own.map { $0.key }.written(in: dialect).map { $0.name(in: dialect) }
             _ = reading.members(given, scope.object, known: known + others)
         }
         guard given.isObject || given.isNull else { return false }
-        for field in own where field.key.exists(in: dialect) { field.read(given, into: &self, scope) }
+        for index in 0..<own.count where present &>> UInt64(index) & 1 == 1 || own[index].isReadIfAbsent {
+            if own[index].key.exists(in: dialect) { own[index].read(given, into: &self, scope) }
+        }
         guard reading.mistakes.count == before else { return false }
         do { try finish(given, scope) } catch { scope.report(error, in: given) }
         return reading.mistakes.count == before

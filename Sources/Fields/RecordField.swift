@@ -59,6 +59,12 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
         assign = { root, value, scope in if let read = form.read(value, scope) { set(&root, read) } }
     }
 
+    func isNamed(_ name: String, in dialect: Dialect) -> Bool {
+        key.name(in: dialect) == name && key.exists(in: dialect) && !key.isInline
+    }
+    /// Whether ``read(_:into:_:)`` may have work although no member of the record ``isNamed(_:in:)`` like the field.
+    var isReadIfAbsent: Bool { key.isInline || !key.requiredIn.isEmpty }
+
     func isWritten(_ root: Root, _ dialect: Dialect) -> Bool { writing?(root, dialect) ?? isSet(root) }
     func isSetOrWritten(_ root: Root) -> Bool { isSet(root) || writing?(root, .manifest) == true }
 

@@ -18,14 +18,8 @@ extension Value {
     }
 
     private func writeJSON(_ out: inout [UInt8]) {
-        func put(_ character: Unicode.Scalar) { out.append(UInt8(ascii: character)) }
-        func quote(_ text: String) {
-            if needsEscapes(text) { return out += inQuotes(text).utf8 }
-            var text = text
-            put("\"")
-            text.withUTF8 { out += $0 }
-            put("\"")
-        }
+        func put(_ character: Unicode.Scalar) { out.append(ascii: character) }
+        func quote(_ text: String) { if !out.append(quotingPlain: text) { out += inQuotes(text).utf8 } }
         switch content {
         case .string(let text): quote(text)
         case .array(let items):
@@ -46,7 +40,9 @@ extension Value {
                 members[index].value.writeJSON(&out)
             }
             put("}")
-        default: out += (text ?? "null").utf8
+        case .integer(let number): out.append(decimal: number)
+        case .boolean(let flag): out.append(literal: flag ? "true" : "false")
+        case .number, .null: out += (text ?? "null").utf8
         }
     }
 
@@ -90,6 +86,7 @@ private struct JSONParser {
         if take("\"") { return .string(try string()) }
         if take("[") {
             var items: [Value] = []
+            items.reserveCapacity(4)
             while !take("]") {
                 items.append(try value(depth: depth + 1))
                 guard take(",") || peek() == "]" else { throw expected("a comma or ]") }
@@ -98,6 +95,7 @@ private struct JSONParser {
         }
         guard take("{") else { return try literal() }
         var members: [Value.Member] = []
+        members.reserveCapacity(4)
         while !take("}") {
             guard take("\"") else { throw expected("a key in double quotes") }
             let key = try string()

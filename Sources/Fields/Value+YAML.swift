@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 extension Value {
     /// The value as one line of YAML.
@@ -49,7 +50,7 @@ private let reserved = ["true", "false", "yes", "no", "on", "off", "null", "y", 
 
 /// Text in double quotes, which YAML and JSON read alike.
 func inQuotes(_ name: String) -> String {
-    if !needsEscapes(name) {
+    if !name.needsEscapes {
         return "\"" + name + "\""
     }
     var escaped = ""
@@ -67,11 +68,4 @@ func inQuotes(_ name: String) -> String {
         }
     }
     return "\"\(escaped)\""
-}
-
-func needsEscapes(_ text: String) -> Bool {
-    var text = text
-    return text.withUTF8 {
-        $0.contains { $0 < 0x20 || $0 >= 0x7f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") }
-    }
 }

@@ -2,6 +2,7 @@
 import Glibc
 import NIOCore
 import NIOHTTP1
+import Wire
 
 /// The status line and header fields of a response (RFC 9112 sections 4 to 6).
 struct ResponseHead {
@@ -17,18 +18,11 @@ struct ResponseHead {
     var bytes: [UInt8] {
         var out: [UInt8] = []
         out.reserveCapacity(256)
-        func put(_ text: StaticString) { text.withUTF8Buffer { out += $0 } }
-        func put(text: String) {
-            var text = text
-            text.withUTF8 { bytes in
-                let start = out.count
-                out += bytes
-                // A line break would let a value add fields of its own.
-                for at in bytes.indices where bytes[at] < 0x20 { out[start + at] = 0x20 }
-            }
-        }
+        func put(_ text: StaticString) { out.append(literal: text) }
+        // A line break would let a value add fields of its own.
+        func put(text: String) { out.append(line: text) }
         put(isHTTP10 ? "HTTP/1.0 " : "HTTP/1.1 ")
-        put(text: String(reply.status))
+        out.append(decimal: reply.status)
         put(" ")
         put(text: HTTPResponseStatus(statusCode: reply.status).reasonPhrase)
         for (name, value) in reply.headers {
@@ -49,7 +43,7 @@ struct ResponseHead {
         case .none: if reply.status != 204 { put("\r\nContent-Length: 0") }
         case .bytes(let bytes):
             put("\r\nContent-Length: ")
-            put(text: String(bytes.readableBytes))
+            out.append(decimal: bytes.readableBytes)
         case .stream: if isChunked { put("\r\nTransfer-Encoding: chunked") }
         }
         if isLast || isHTTP10 { put(isLast ? "\r\nConnection: close" : "\r\nConnection: keep-alive") }

@@ -51,6 +51,11 @@ extension String {
         }
     }
 
+    /// Whether the text has anything but printable ASCII, or a double quote or backslash.
+    package var needsEscapes: Bool {
+        withBytes { $0.contains { $0 &- 0x20 >= 0x5f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") } }
+    }
+
     @inline(__always)
     func withBytes<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
         var text = self
@@ -65,6 +70,40 @@ extension String {
             write(&writer)
             return writer.count
         }
+    }
+}
+
+/// For modules that are compiled for size, where each append would be several calls.
+extension [UInt8] {
+    package mutating func append(ascii character: Unicode.Scalar) { append(UInt8(ascii: character)) }
+
+    package mutating func append(literal text: StaticString) { text.withUTF8Buffer { self += $0 } }
+
+    package mutating func append(decimal number: Int) {
+        if number < 0 { append(ascii: "-") }
+        let start = count
+        var rest = number.magnitude
+        repeat {
+            append(UInt8(ascii: "0") + UInt8(rest % 10))
+            rest /= 10
+        } while rest > 0
+        withUnsafeMutableBufferPointer { $0[start...].reverse() }
+    }
+
+    /// Appends a text with spaces for its control characters.
+    package mutating func append(line text: String) {
+        let start = count
+        text.withBytes { self += $0 }
+        withUnsafeMutableBufferPointer { for at in start..<$0.count { $0[at] = Swift.max($0[at], 0x20) } }
+    }
+
+    /// Appends a text in double quotes, unless it ``Swift/String/needsEscapes``.
+    package mutating func append(quotingPlain text: String) -> Bool {
+        if text.needsEscapes { return false }
+        append(ascii: "\"")
+        text.withBytes { self += $0 }
+        append(ascii: "\"")
+        return true
     }
 }
 

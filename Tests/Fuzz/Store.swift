@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Consensus
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
 import Fields
 import Foundation
 import Founding

@@ -1,7 +1,8 @@
-// SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
 import Consensus
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
 import Fields
 import Founding
 import Gossip

@@ -138,7 +138,9 @@ extension Port: ObjectType {
 
     /// A device of the same transaction doesn't exist yet: then the port names its kind.
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
-        if topology.routers[path.device] != nil || topology.bridges[path.device] == nil && given["kind"] == "router" {
+        if topology.routers.keys.contains(path.device)
+            || given["kind"] == "router" && topology.bridges[path.device] == nil
+        {
             kind = .router
         }
     }

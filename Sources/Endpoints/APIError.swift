@@ -32,13 +32,13 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
         problems.isEmpty ? detail : problems.map { "\($0.object): \($0.reason); \($0.remedy)" }.joined(separator: ". ")
     }
 
-    static func badRequest(_ detail: String) -> APIError {
+    package static func badRequest(_ detail: String) -> APIError {
         .init(400, "bad-request", "The request can't be read", detail)
     }
-    static func notFound(_ what: String) -> APIError {
+    package static func notFound(_ what: String) -> APIError {
         .init(404, "not-found", "Not found", "\(what): there is no such object")
     }
-    static func invalid(_ object: String, _ reason: String, _ remedy: String) -> APIError {
+    package static func invalid(_ object: String, _ reason: String, _ remedy: String) -> APIError {
         let problem = Problem(object, reason, remedy: remedy)
         return .init(422, "invalid", "Invalid object", "\(object): \(reason)", problems: [problem])
     }

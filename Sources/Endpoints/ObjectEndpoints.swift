@@ -6,27 +6,18 @@ import Store
 import Topology
 import Wire
 
-/// The result of a change.
-package struct ChangeAnswer: Codable, Sendable {
-    /// The topology revision after the change.
-    package var revision: UInt64
-    /// The nodes' progress, if the request waited.
-    package var wait: WaitAnswer?
-    /// The objects that a deletion with `cascade` took with it.
-    package var dependents: [String]?
-}
-
 extension ObjectKind {
     /// The route of one object.
     var path: String { "/v1/\(plural)" + naming.parts.map { "/{\($0)}" }.joined() }
-    var parameters: [Endpoint.Parameter] {
+    package var parameters: [Endpoint.Parameter] {
         naming.parts.map { .path($0, $0 == "name" ? "The \(words)'s own name." : "The \($0).") }
     }
 
     /// Keys of answers that aren't fields. Clients send them back.
     var ignoredKeys: [String] {
-        self == Bridge.kind ? ["name", "created", "revision", "mtu"] : ["name", "created", "revision"]
+        self == Bridge.kind ? Self.commonKeys + ["mtu"] : Self.commonKeys
     }
+    private static let commonKeys = ["name", "created", "revision"]
 
     var readParameters: [Endpoint.Parameter] {
         [.stale]
@@ -34,7 +25,7 @@ extension ObjectKind {
                 ? [.query("all", .boolean, "Include tenants that have objects, but no settings.")] : [])
     }
 
-    func key(_ call: Call) throws(APIError) -> ObjectKey {
+    package func key(_ call: Call) throws(APIError) -> ObjectKey {
         let parts = call.path.values
         guard let key = ObjectKey(self, checking: parts) else {
             throw .notFound("\(name) \(parts.joined(separator: "/"))")
@@ -44,23 +35,25 @@ extension ObjectKind {
 }
 
 /// Reading and changing the topology's objects, the same for each kind.
-struct ObjectEndpoints {
-    let node: any NodeInterface
+package struct ObjectEndpoints {
+    private let node: any ReplicatedNode
 
-    var all: [Endpoint] {
+    package init(node: any ReplicatedNode) { self.node = node }
+
+    package var all: [Endpoint] {
         ObjectKind.all.flatMap { [list($0), create($0), read($0), replace($0), patch($0), delete($0)] }
     }
 
     /// The state to answer from.
-    static func state(_ call: Call, _ node: any NodeInterface) async throws -> ClusterState {
+    package static func state(_ call: Call, _ node: any ReplicatedNode) async throws -> ClusterState {
         if try !call.flag("stale") { try await node.replica.barrier() }
         return node.replica.state
     }
 
     /// Submits a change and returns its revision.
-    static func submit(
+    package static func submit(
         _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition],
-        _ node: any NodeInterface
+        _ node: any ReplicatedNode
     ) async throws -> UInt64 {
         switch try await node.replica.submit(operations, preconditions: preconditions) {
         case .done(let revision): return revision
@@ -69,7 +62,7 @@ struct ObjectEndpoints {
     }
 
     /// Waits for the nodes, if that is wanted.
-    static func wait(_ call: Call, _ revision: UInt64, _ node: any NodeInterface) async throws -> WaitAnswer? {
+    package static func wait(_ call: Call, _ revision: UInt64, _ node: any ReplicatedNode) async throws -> WaitAnswer? {
         guard try call.flag("wait") else { return nil }
         let seconds = try call.number("waitSeconds", 1...300) ?? 10
         return await node.wait(for: revision, seconds: Double(seconds))
@@ -192,7 +185,7 @@ struct ObjectEndpoints {
             }
             if try call.flag("assign") { return try await Task { try await createWithAddresses(key, call) }.value }
             try await node.replica.catchUp()
-            return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], 201, node)
+            return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], status: 201, node)
         }
     }
 
@@ -233,8 +226,7 @@ struct ObjectEndpoints {
             let key = try kind.key(call)
             let condition = try ObjectEndpoints.condition(key, call)
             try await node.replica.catchUp()
-            let isNew = node.replica.withState { $0.version(of: key) == nil }
-            return try await ObjectEndpoints.put(key, call, condition, isNew ? 201 : 200, node)
+            return try await ObjectEndpoints.put(key, call, condition, node)
         }
     }
 
@@ -264,7 +256,7 @@ struct ObjectEndpoints {
                 }
                 do {
                     return try await ObjectEndpoints.put(
-                        key, whole, wanted + [.revision(key, state.version(of: key)?.modified ?? 0)], 200, node)
+                        key, whole, wanted + [.revision(key, state.version(of: key)?.modified ?? 0)], status: 200, node)
                 } catch let error as APIError where error.type == "conflict" && wanted.isEmpty && attempts > 0 {
                     attempts -= 1
                 }
@@ -280,14 +272,20 @@ struct ObjectEndpoints {
         return [.revision(key, revision)]
     }
 
+    /// - Parameter status: by default 201 for a new object, otherwise 200.
     private static func put(
-        _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], _ status: Int,
-        _ node: any NodeInterface
+        _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], status: Int? = nil,
+        _ node: any ReplicatedNode
     ) async throws -> Reply {
         if let name = call.json["name"]?.text, name != key.name {
             throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
         }
-        let object = try call.object(key, from: call.json, node.replica.withState { $0.topology })
+        let (object, isNew) = try {
+            // Not kept during the change: the next ones would have to copy what they touch.
+            let (topology, isNew) = node.replica.withState { ($0.topology, $0.version(of: key) == nil) }
+            return (try call.object(key, from: call.json, topology), isNew)
+        }()
+        let status = status ?? (isNew ? 201 : 200)
         let revision: UInt64
         do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
             // Of two ports with one interface the log blames the later by name, which may be the one that has it.
@@ -340,7 +338,7 @@ struct ObjectEndpoints {
     /// Deletes an object and its cluster-created dependents, which may change concurrently.
     private static func delete(
         _ key: ObjectKey, _ call: Call, _ cascade: Bool, _ conditions: [Transaction.Precondition],
-        _ node: any NodeInterface
+        _ node: any ReplicatedNode
     ) async throws -> UInt64 {
         for _ in 0..<3 {
             let operations = try call.deletion(of: key, cascade: cascade, node.replica.state.topology)

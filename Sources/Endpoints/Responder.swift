@@ -8,7 +8,7 @@ import Store
 import TLS
 
 /// Finds the endpoint of a request and checks the caller's access. Each failure becomes a problem report (RFC 9457).
-struct APIResponder: Responder {
+package struct APIResponder: Responder {
     /// Maximum size of a request's body, in bytes.
     static let bodyLimit = 8 << 20
     /// The same for endpoints without authentication.
@@ -16,11 +16,12 @@ struct APIResponder: Responder {
 
     private let routes: [Route]
     private let tree: RouteTree
-    private let foreign: ForeignEndpoints
+    private let foreign: @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?
     private let identify: @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
 
-    init(
-        _ endpoints: [Endpoint], _ foreign: ForeignEndpoints,
+    /// - Parameter foreign: finds the endpoint for a path that none of `endpoints` has.
+    package init(
+        _ endpoints: [Endpoint], foreign: @escaping @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?,
         identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
     ) {
         routes = endpoints.map(Route.init)
@@ -29,11 +30,11 @@ struct APIResponder: Responder {
         self.identify = identify
     }
 
-    func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission {
+    package func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission {
         do { return .accepted(try accept(head, certificate)) } catch { return .refused(.error(error)) }
     }
 
-    func reply(to fault: RequestFault) -> Reply {
+    package func reply(to fault: RequestFault) -> Reply {
         let error: APIError =
             switch fault {
             case .malformed(let reason): .badRequest("it isn't HTTP/1.1: \(reason)")
@@ -50,7 +51,7 @@ struct APIResponder: Responder {
     private func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
         let (candidates, names) = tree.find(target.path)
-        let other = candidates.isEmpty ? foreign.endpoint(for: head, target) : nil
+        let other = candidates.isEmpty ? foreign(head, target) : nil
         guard !candidates.isEmpty || other != nil else {
             throw APIError(404, "not-found", "Not found", "\(target.path): no such path")
         }
@@ -93,7 +94,6 @@ struct APIResponder: Responder {
         }
         return AcceptedRequest(route, call, type: head.headers.first(name: "content-type"))
     }
-
 }
 
 /// An endpoint that requests refer to, rather than copy.

@@ -8,7 +8,7 @@ import Topology
 /// Objects of the topology in requests and answers, and the caller's rights to them.
 extension Call {
     /// Runs `body`, and throws the mistakes that it reports.
-    func reading<T>(_ body: (Reading) -> T) throws(APIError) -> T {
+    package func reading<T>(_ body: (Reading) -> T) throws(APIError) -> T {
         let reading = Reading(.api)
         let result = body(reading)
         try check(reading)
@@ -23,7 +23,7 @@ extension Call {
     }
 
     /// Reads an object that is to replace the current one, and checks that the caller may do so.
-    func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
+    package func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
         try mayWrite(key.tenant)
         let reading = Reading(.api)
         var object = TopologyObject(key, from: value, reading, in: topology, besides: key.kind.ignoredKeys)
@@ -36,7 +36,7 @@ extension Call {
     }
 
     /// Checks that the caller may replace an object, or with `nil` delete it.
-    func mayChange(_ key: ObjectKey, to object: TopologyObject?, _ topology: Topology) throws(APIError) {
+    package func mayChange(_ key: ObjectKey, to object: TopologyObject?, _ topology: Topology) throws(APIError) {
         try mayWrite(key.tenant)
         if caller.tenant == nil, let secret = object?.hiddenSecret, topology[key]?.hiddenSecret == nil {
             throw .invalid(
@@ -57,7 +57,7 @@ extension Call {
     }
 
     /// The operations that delete an object. Checks the caller's rights: the far ends of links may belong to others.
-    func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction.Operation] {
+    package func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction.Operation] {
         for key in [key] + (cascade ? topology.cascade(of: key) : []) { try mayChange(key, to: nil, topology) }
         let monitors = cascade && key.kind.layout == .devices ? [] : topology.monitors(on: key)
         return monitors.map { .delete($0, cascade: false) } + [.delete(key, cascade: cascade)]
@@ -66,11 +66,11 @@ extension Call {
 
 extension Caller {
     /// The only tenant that the caller may see; `nil`: all.
-    var tenant: String? { if case .tenant(let name)? = role { name } else { nil } }
-    var seesSecrets: Bool { role == .operator }
+    package var tenant: String? { if case .tenant(let name)? = role { name } else { nil } }
+    package var seesSecrets: Bool { role == .operator }
 
     /// An object as this caller sees it; with a topology, also the fields that follow from other objects.
-    func json(_ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology? = nil) -> Value {
+    package func json(_ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology? = nil) -> Value {
         var members = object.value(Style(.api, hidesSecrets: !seesSecrets)).members
         members.append(.init("name", .string(object.key.name)))
         if let bridge = object.as(Bridge.self), let topology {
