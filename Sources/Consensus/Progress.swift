@@ -32,10 +32,17 @@ struct Progress: Sendable {
     var round: UInt64 = 0
     /// Heartbeats that the member answered since `match` last grew.
     var beatsWithoutProgress = 0
+    /// Ticks since an answer last counted in `beatsWithoutProgress`.
+    var ticksSinceBeat = 0
     /// Consecutive ticks for which the member was close enough to become a voter.
     var closeTicks = 0
 
     init(next: LogIndex) { self.next = next }
+
+    mutating func tick() {
+        silence += 1
+        ticksSinceBeat += 1
+    }
 
     mutating func becomeProbe(leaks: Bool) { become(.probe, leaks) }
 

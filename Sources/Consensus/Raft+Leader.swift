@@ -4,7 +4,7 @@ extension Raft {
     // MARK: - Time
 
     mutating func tickLeader(_ effects: inout [Effect]) {
-        for peer in progress.keys { progress[peer]?.silence += 1 }
+        for peer in progress.keys { progress[peer]?.tick() }
         if elapsed >= options.electionTicks {
             elapsed = 0
             let isHeard = members.hasQuorum { $0 == id || progress[$0]?.isActive == true }
@@ -44,7 +44,16 @@ extension Raft {
         known.isActive = true
         known.silence = 0
         known.round = max(known.round, answered)
-        // Messages get lost: without progress for several heartbeats, start over.
+        // Reads and urgent commits cause heartbeats too. Their answers don't show that a message is overdue.
+        if known.ticksSinceBeat >= options.heartbeatTicks / 2 { countBeat(peer, &known, &effects) }
+        progress[peer] = known
+        replicate(to: peer, &effects)
+        confirmReads(&effects)
+    }
+
+    /// Messages get lost: without progress for several heartbeats, replication starts over.
+    private func countBeat(_ peer: NodeID, _ known: inout Progress, _ effects: inout [Effect]) {
+        known.ticksSinceBeat = 0
         known.beatsWithoutProgress += 1
         // Making a snapshot takes time. An early retry would make it twice.
         let patience = if case .snapshot(nil, _) = known.mode { 40 } else { 4 }
@@ -56,9 +65,6 @@ extension Raft {
         case .snapshot(nil, _): if isStuck { effects.append(.openSnapshot(to: peer)) }
         case .snapshot: if isStuck { known.isWaiting = false }
         }
-        progress[peer] = known
-        replicate(to: peer, &effects)
-        confirmReads(&effects)
     }
 
     // MARK: - Replication

@@ -111,6 +111,25 @@ private struct Member {
         #expect(announced == [8], "the series has ended")
     }
 
+    @Test func `entries are sent again after some time, not after some reads`() {
+        var member = Member(of: 3)
+        member.elect()
+        let term = member.raft.status.term
+        member.receive(2, term: term, .appended(2))
+        member.step(.propose([[1]], number: 1))
+        func isSentAgain(round: UInt64) -> Bool {
+            member.step(.read(number: round))
+            member.receive(2, term: term, .heartbeatAnswer(round: round))
+            return member.sent.contains { if case .append = $0.body { true } else { false } }
+        }
+        let atOnce = (1...50).contains { isSentAgain(round: $0) }
+        let later = (51...54).contains { round in
+            member.step(.tick)
+            return isSentAgain(round: round)
+        }
+        #expect(!atOnce && later)
+    }
+
     @Test func `voters are settled only when the old majority is needed no more`() {
         var member = Member(of: 3)
         member.elect()
