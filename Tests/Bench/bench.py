@@ -15,8 +15,8 @@ import cluster as clusters
 import harness
 from conntrackd import Conntrackd
 from etcd import Etcd
-from harness import (CLEANUP, RESULTS, attempt, busy, clean_up, daemon, inside, machine, middle, namespace, note, reaches,
-                     result, rss_mb, run, stage, tcp, wait_for)
+from harness import (CLEANUP, RESULTS, attempt, busy, clean_up, daemon, inside, machine, middle, namespace, note, paused,
+                     reaches, result, rss_mb, run, stage, tcp, wait_for)
 from hosts import hosts
 from openvswitch import OpenVSwitch
 from ovn import OVN
@@ -195,7 +195,7 @@ tenants:
 
 
 def kernel(options, work):
-    """In User-Mode Linux: our kernel datapath and Open vSwitch's in one kernel, one after the other."""
+    """In User-Mode Linux: our kernel datapath and Open vSwitch's in one kernel, in turn."""
     missing = OpenVSwitch.missing()
     seconds, send, measured = options.seconds, options.tool, {}
 
@@ -224,12 +224,27 @@ def kernel(options, work):
         wait_for(lambda: reaches(a, "10.0.0.2"), 20, "a path across GRE")
 
     with stage("kernel.gre.tcp"):
-        Selvage(options.selvage, "k1", work, "kernel", "h1").start(TUNNEL, [("ka", "pa", MAC_A, "10.0.0.1/24")])
-        Selvage(options.selvage, "k2", work, "kernel", "h2").start(
-            TUNNEL, [("kb", "pb", MAC_B, "10.0.0.2/24")], underlay("k2", "k1-s", "192.0.2.2/24"))
+        ours = [Selvage(options.selvage, "k1", work, "kernel", "h1").start(TUNNEL, [("ka", "pa", MAC_A, "10.0.0.1/24")]),
+                Selvage(options.selvage, "k2", work, "kernel", "h2").start(
+                    TUNNEL, [("kb", "pb", MAC_B, "10.0.0.2/24")], underlay("k2", "k1-s", "192.0.2.2/24"))]
         tunnel("ka", "kb")
-        for _ in range(options.runs):
-            take("ours.tcp", lambda: tcp("ka", "kb", "10.0.0.2", seconds))
+        theirs = []
+        if not missing:
+            theirs = [OpenVSwitch("o1", work, "system").start([("oa", "pa", MAC_A, "10.0.0.1/24")]),
+                      OpenVSwitch("o2", work, "system").start(
+                          [("ob", "pb", MAC_B, "10.0.0.2/24")], underlay("o2", "o1-s", "192.0.2.2/24"))]
+            for switch, local, remote in zip(theirs, ("192.0.2.1", "192.0.2.2"), ("192.0.2.2", "192.0.2.1")):
+                switch.vsctl("add-port", "br0", "t0", "--", "set", "interface", "t0", "type=gre", "options:key=5001",
+                             f"options:local_ip={local}", f"options:remote_ip={remote}")
+            tunnel("oa", "ob")
+        # The guest's speed drifts by a fifth within seconds, so the turns are short. Each pays for its own daemons only.
+        for _ in range(2 * options.runs * seconds):
+            with paused(switch.process for switch in theirs):
+                wait_for(lambda: reaches("ka", "10.0.0.2"), 20, "a path across GRE after the pause")
+                take("ours.tcp", lambda: tcp("ka", "kb", "10.0.0.2", 1))
+            if theirs:
+                with paused(node.process for node in ours):
+                    take("theirs.tcp", lambda: tcp("oa", "ob", "10.0.0.2", 1))
     with stage("kernel.newflows"):
         Selvage(options.selvage, "kf", work, "kernel").start(
             SHARED, [("fa", "pa", MAC_A, "10.0.0.1/24", "10.0.0.254"), ("fb", "pb", MAC_B, "10.0.9.2/24", "10.0.9.254")])
@@ -245,16 +260,6 @@ def kernel(options, work):
     if missing:
         note(f"no peer: {', '.join(missing)} missing (Debian package openvswitch-switch)")
     else:
-        with stage("kernel.gre.tcp of ovs-kernel"):
-            one = OpenVSwitch("o1", work, "system").start([("oa", "pa", MAC_A, "10.0.0.1/24")])
-            two = OpenVSwitch("o2", work, "system").start(
-                [("ob", "pb", MAC_B, "10.0.0.2/24")], underlay("o2", "o1-s", "192.0.2.2/24"))
-            for switch, local, remote in ((one, "192.0.2.1", "192.0.2.2"), (two, "192.0.2.2", "192.0.2.1")):
-                switch.vsctl("add-port", "br0", "t0", "--", "set", "interface", "t0", "type=gre", "options:key=5001",
-                             f"options:local_ip={local}", f"options:remote_ip={remote}")
-            tunnel("oa", "ob")
-            for _ in range(options.runs):
-                take("theirs.tcp", lambda: tcp("oa", "ob", "10.0.0.2", seconds))
         with stage("kernel.newflows of ovs-kernel"):
             peer = OpenVSwitch("of", work, "system").start(
                 [("ga", "pa", MAC_A, "10.0.0.1/24"), ("gb", "pb", MAC_B, "10.0.0.2/24")])

@@ -109,6 +109,18 @@ def stage(what):
             clean_up(count)
 
 
+@contextlib.contextmanager
+def paused(processes):
+    processes = list(processes)
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.send_signal(signal.SIGCONT)
+
+
 def middle(values):
     """The median, None without values."""
     values = list(values)
