@@ -56,6 +56,7 @@ reference:           ## write the tables of docs/manifest.md and docs/counters.m
 
 lint:                ## formatting and file rules
 	swift format lint --strict --recursive --parallel --configuration .swift-format Package.swift Sources Tests
+	@! find Sources Tests -name '*.swift' | xargs awk 'FNR == 1 && !/SPDX/ { print FILENAME ": its first line must name the license" }' | grep .
 	@find Sources -name '*.swift' | xargs awk '/^ *(package|public) (final |indirect )?(struct|enum|class|protocol) / && above !~ /^ *\/\/\// \
 		{ print FILENAME ":" FNR ": say above it what this type is for"; bad = 1 } !/^ *@/ { above = $$0 } END { exit bad }'
 

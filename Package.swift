@@ -123,7 +123,7 @@ let package = Package(
             ]),
         room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
 
-        // ... and who may ask for what, and the requests for single objects.
+        // ... and callers, their rights, and the requests for single objects.
         room(
             "Endpoints",
             [

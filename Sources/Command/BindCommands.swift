@@ -1,6 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import ArgumentParser
-// SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fields
 import Foundation

@@ -112,7 +112,7 @@ public protocol UpcallHandler: AnyObject {
 }
 
 extension UpcallHandler {
-    /// None.
+    /// By default, no earlier call is requested.
     public var nextWake: UInt64? { nil }
 }
 

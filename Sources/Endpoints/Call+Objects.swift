@@ -57,7 +57,9 @@ extension Call {
     }
 
     /// The operations that delete an object. Checks the caller's rights: the far ends of links may belong to others.
-    package func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction.Operation] {
+    package func deletion(of key: ObjectKey, cascade: Bool, _ topology: Topology) throws(APIError) -> [Transaction
+        .Operation]
+    {
         for key in [key] + (cascade ? topology.cascade(of: key) : []) { try mayChange(key, to: nil, topology) }
         let monitors = cascade && key.kind.layout == .devices ? [] : topology.monitors(on: key)
         return monitors.map { .delete($0, cascade: false) } + [.delete(key, cascade: cascade)]
@@ -70,7 +72,8 @@ extension Caller {
     package var seesSecrets: Bool { role == .operator }
 
     /// An object as this caller sees it; with a topology, also the fields that follow from other objects.
-    package func json(_ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology? = nil) -> Value {
+    package func json(_ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology? = nil) -> Value
+    {
         var members = object.value(Style(.api, hidesSecrets: !seesSecrets)).members
         members.append(.init("name", .string(object.key.name)))
         if let bridge = object.as(Bridge.self), let topology {

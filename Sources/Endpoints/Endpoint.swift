@@ -13,6 +13,7 @@ package struct Endpoint: Sendable {
         case `operator`
     }
 
+    /// The HTTP methods that endpoints have.
     package enum Method: String, Sendable {
         case get = "GET"
         case put = "PUT"
@@ -21,7 +22,9 @@ package struct Endpoint: Sendable {
         case delete = "DELETE"
     }
 
+    /// A named value of a request, outside its body.
     package struct Parameter: Sendable {
+        /// The part of the request that has the parameter.
         package enum Place: String, Sendable {
             case path
             case query
@@ -37,6 +40,7 @@ package struct Endpoint: Sendable {
         }
     }
 
+    /// The media type and schema of a request's body.
     package struct Body: Sendable {
         package var type: String
         package var schema: Schema
@@ -44,6 +48,7 @@ package struct Endpoint: Sendable {
         package init(type: String, schema: Schema) { (self.type, self.schema) = (type, schema) }
     }
 
+    /// A documented response to a request that succeeds.
     package struct Answer: Sendable {
         package var status: Int
         package var text: String
@@ -72,7 +77,8 @@ package struct Endpoint: Sendable {
 
     package init(
         method: Method, path: String, id: String, tag: String, summary: String, access: Access,
-        parameters: [Parameter] = [], body: Body? = nil, answers: [Answer], problems: [Int] = [], effort: Effort = .usual,
+        parameters: [Parameter] = [], body: Body? = nil, answers: [Answer], problems: [Int] = [],
+        effort: Effort = .usual,
         handle: @escaping @Sendable (Call) async throws -> Reply
     ) {
         (self.method, self.path, self.id, self.tag, self.summary) = (method, path, id, tag, summary)

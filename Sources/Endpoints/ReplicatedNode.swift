@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Store
 
-/// What reading and changing the cluster's state takes of a node.
+/// The parts of a node that requests for objects use.
 package protocol ReplicatedNode: Sendable {
     var replica: Replica { get }
     /// Waits until every node that the leader can reach has applied a revision, including its flows.

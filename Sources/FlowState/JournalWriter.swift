@@ -68,7 +68,7 @@ package final class JournalWriter: Sendable {
     /// Pause between writes, microseconds.
     private static let interval: UInt32 = 100_000
     /// Longest sleep without rows. Old rows are cleared away after it.
-    private static let idleSeconds = 5
+    private static let idleSeconds = 60
     /// Attempts to open a locked file at start. Each takes ``Database/busyTimeoutMilliseconds``.
     private static let attempts = 5
 

@@ -9,6 +9,8 @@ package final class Bell: Sendable {
 
     package init() {}
 
+    package var hasSleeper: Bool { isAwaited.load(ordering: .sequentiallyConsistent) }
+
     /// Call this after adding the work.
     package func ring() {
         guard isAwaited.load(ordering: .sequentiallyConsistent) else { return }

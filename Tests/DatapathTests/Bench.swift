@@ -207,6 +207,10 @@ final class RecordingHandler: UpcallHandler, Sendable {
     let upcalls = Mutex<[Upcall]>([])
     let tasks = Mutex<[@Sendable (any DatapathThread) -> Void]>([])
     let answer = Mutex<Answer?>(nil)
+    /// Further wakes to ask for, a millisecond apart.
+    let wantedWakes = Mutex(0)
+
+    var nextWake: UInt64? { wantedWakes.withLock { $0 > 0 ? monotonicNanoseconds() + 1_000_000 : nil } }
 
     func upcall(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) {
         let upcall = Upcall(
@@ -218,6 +222,7 @@ final class RecordingHandler: UpcallHandler, Sendable {
     }
 
     func wake(_ thread: any DatapathThread) {
+        wantedWakes.withLock { $0 = max(0, $0 - 1) }
         let all = tasks.withLock { tasks in
             defer { tasks.removeAll() }
             return tasks

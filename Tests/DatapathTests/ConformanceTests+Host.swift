@@ -3,6 +3,7 @@ import Datapath
 import Glibc
 import Linux
 import Netlink
+import Synchronization
 import Testing
 import Wire
 
@@ -13,6 +14,15 @@ extension ConformanceTests {
         bench.install(flow(udp(), at: source, [.etherType], [.output(target)]))
         try bench.send(udp(), into: 1)
         return try bench.receive(from: 2) == udp()
+    }
+
+    @Test(arguments: Engines.all)
+    func `a handler is woken when it wants, before the next tick`(_ kind: DatapathKind) throws {
+        try Bench.run(kind) { bench in
+            // By ticks alone this would take longer than the test waits.
+            bench.handler.wantedWakes.withLock { $0 = 120 }
+            try wait("the wakes") { bench.handler.wantedWakes.withLock { $0 == 0 } }
+        }
     }
 
     @Test(arguments: Engines.all)

@@ -77,6 +77,21 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         again.stop()
     }
 
+    @Test func `a writer that sleeps is woken by rows of any host, and by its end`() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let (own, other) = (table(), table())
+        let writer = try JournalWriter(own, path: path, say: { _ in })
+        let bell = own.replicationLog.journalBell
+        #expect(until { bell.hasSleeper })
+        connect(own, 1)
+        #expect(until { writer.status.written == 1 && bell.hasSleeper })
+        connect(other, 2)
+        var news: Set<Wire.Tag> = []
+        try own.merge(other.allRows(now: monotonicNanoseconds()), now: monotonicNanoseconds(), &news)
+        #expect(until { writer.status.written == 2 && bell.hasSleeper })
+        #expect(ContinuousClock().measure { writer.stop() } < .seconds(20))
+    }
+
     @Test func `a file that is no journal is set aside with a message, and a new one begun`() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         try Data([UInt8](repeating: 0x5a, count: 8192)).write(to: URL(filePath: path))

@@ -1,5 +1,5 @@
-import Consensus
 // SPDX-License-Identifier: Apache-2.0
+import Consensus
 import Endpoints
 import Fields
 import Foundation

@@ -49,6 +49,20 @@ import Topology
         await cluster.stopAll()
     }
 
+    @Test(arguments: [1, 3] as [UInt64])
+    func `a single change after a crowd doesn't wait for the next crowd`(nodes: UInt64) async throws {
+        let cluster = try await TestCluster.of(nodes)
+        let leader = try await cluster.leader()
+        for (turn, replica) in cluster.running.enumerated() {
+            try await withThrowingTaskGroup(of: Outcome.self) { group in
+                for client in 0..<64 { group.addTask { try await leader.submit([bridge("b\(turn)-\(client)")]) } }
+                for try await outcome in group { #expect(wasDone(outcome)) }
+            }
+            #expect(wasDone(try await replica.submit([bridge("single\(turn)")])))
+        }
+        await cluster.stopAll()
+    }
+
     @Test func `a lost leader is replaced, and what was begun is done once`() async throws {
         let cluster = try await TestCluster.of(3)
         let leader = try await cluster.leader()

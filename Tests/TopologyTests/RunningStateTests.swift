@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 import Topology
 import Wire
+
 import enum Topology.Attachment
 
 /// What a manifest does to bindings, states and MACs that commands and machines set meanwhile.

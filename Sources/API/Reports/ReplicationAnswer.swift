@@ -1,6 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
-// SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import FlowState
 import Gossip

@@ -1,6 +1,6 @@
+// SPDX-License-Identifier: Apache-2.0
 import Agent
 import Datapath
-// SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fabric
 import Simulation

@@ -189,7 +189,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
             let idleSince = now
             let ready = cl_epoll_wait(
                 epoll.number, &data, &events, 64,
-                active.isEmpty ? (locality.wantsQuiet ? 1 : schedule.milliseconds(now: now)) : 0)
+                active.isEmpty ? (locality.wantsQuiet ? 1 : schedule.milliseconds(now: cl_monotonic_ns())) : 0)
             if ready == 0, locality.wantsQuiet { locality.moveInQuiet() }
             var isWoken = false
             for index in 0..<max(0, Int(ready)) {

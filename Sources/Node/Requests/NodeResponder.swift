@@ -1,7 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
 import Consensus
-// SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fields
 import Founding

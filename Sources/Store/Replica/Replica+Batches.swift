@@ -33,16 +33,18 @@ struct Inbox {
 
     var count: Int { waiting.count }
 
-    /// Has the loop woken when so many changes wait.
+    /// Wakes the loop once `count` changes wait.
     mutating func ring(at count: Int) { (isWatched, wanted) = (false, count) }
 }
 
-/// The size that a round should have: half of the changes that were under way at once. Then one half of the clients is being
-/// served while the other's changes are stored. Smaller rounds only add messages and writes, for which busy processors have no time.
+/// The size that a round should have: half of the changes that were under way at once. Then half of the clients get their
+/// answers while the changes of the others are stored. Smaller rounds cost more messages and disk writes for each change.
 struct RoundSize {
     /// With fewer changes under way, none waits for others.
     static let crowd = 8
+    /// The most changes that were in a round or waited at its end, since a round last began with too few.
     private var mostAtOnce = 0
+    /// Changes in the current round; 0 after its end.
     private var last = 0
 
     var wanted: Int { mostAtOnce < Self.crowd ? 0 : mostAtOnce / 2 }
@@ -53,7 +55,7 @@ struct RoundSize {
         last = count
     }
 
-    /// Only the first call for a round counts: later ones may see its clients again.
+    /// The round is counted once: at later calls, its clients may be among those that wait.
     mutating func ended(waiting: Int) {
         mostAtOnce = max(mostAtOnce, last + waiting)
         last = 0
@@ -86,7 +88,7 @@ extension Replica {
         guard isGathering, !isInRound else { return }
         let isEnough = inbox.withLock { inbox in
             roundSize.ended(waiting: batch.count + inbox.count)
-            let wanted = raft.status.role == .leader ? roundSize.wanted - batch.count : 0
+            let wanted = stopReason == nil && raft.status.role == .leader ? roundSize.wanted - batch.count : 0
             if inbox.count < wanted { inbox.ring(at: wanted) }
             return inbox.count >= wanted
         }

@@ -70,16 +70,9 @@ final class AnswerSlot: Sendable {
     func fail(_ refusal: StoreRefusal) { put(.failure(refusal)) }
 }
 
-/// A read that waits until this node has applied everything that was committed before.
-struct Barrier {
-    var promise: EventLoopPromise<Void>
-    var deadline: NIODeadline
-    var tried = NIODeadline.now()
-}
-
 extension Replica {
     /// Time without an answer after which a request goes to the leader again.
-    private static let patience = TimeAmount.milliseconds(1500)
+    static let patience = TimeAmount.milliseconds(1500)
 
     /// Commits a change and waits until this node has applied it. If the leader fails meanwhile, the change is sent again. The
     /// session ensures that it takes effect only once.
@@ -194,7 +187,7 @@ extension Replica {
     func refused(_ number: UInt64, _ refusal: Refusal) {
         if let origins = proposed.removeValue(forKey: number) { return refused(origins, refusal) }
         if let promise = transfers.removeValue(forKey: number) { return promise.fail(Replica.refusal(refusal)) }
-        if let barrier = barriers.removeValue(forKey: number) { waitingBarriers.append(barrier) }
+        if readRequest?.number == number { abandonRead() }
     }
 
     func refused(_ origins: [Origin], _ refusal: Refusal) {
@@ -242,9 +235,8 @@ extension Replica {
     /// Sends everything that waits to a new leader.
     func retrySubmissions() {
         for serial in submissions.keys.sorted() { sendToLeader(serial) }
-        let waiting = waitingBarriers + barriers.values
-        (waitingBarriers, barriers) = ([], [:])
-        for barrier in waiting { ask(barrier) }
+        abandonRead()
+        askForBarriers()
     }
 
     func tickSubmissions() {
@@ -257,25 +249,6 @@ extension Replica {
                 submission.answer.fail(submission.isHanded ? .unknownOutcome : .noQuorum(whyNoLeader))
             } else if submission.tried.map({ now - $0 > Replica.patience }) ?? false {
                 sendToLeader(serial)
-            }
-        }
-        for (number, barrier) in barriers where now - barrier.tried > Replica.patience || now >= barrier.deadline {
-            barriers[number] = nil
-            waitingBarriers.append(barrier)
-        }
-        readable.removeAll { waiting in
-            guard now >= waiting.barrier.deadline else { return false }
-            waiting.barrier.promise.fail(StoreRefusal.noQuorum("this node hasn't received the latest changes yet"))
-            return true
-        }
-        guard !waitingBarriers.isEmpty else { return }
-        let waiting = waitingBarriers
-        waitingBarriers.removeAll()
-        for barrier in waiting {
-            if now >= barrier.deadline {
-                barrier.promise.fail(StoreRefusal.noQuorum(whyNoLeader))
-            } else {
-                ask(barrier)
             }
         }
     }
@@ -326,62 +299,14 @@ extension Replica {
         for submission in submissions.values + inbox.withLock({ $0.take() }) {
             submission.answer.fail(refusal)
         }
-        for barrier in Array(barriers.values) + waitingBarriers + readable.map(\.barrier) {
+        abandonRead()
+        for barrier in waitingBarriers + readable.map(\.barrier) {
             barrier.promise.fail(refusal)
         }
         for transfer in transfers.values { transfer.fail(refusal) }
         submissions.removeAll()
-        barriers.removeAll()
         waitingBarriers.removeAll()
         readable.removeAll()
         transfers.removeAll()
-    }
-
-    // MARK: - Reads
-
-    /// Waits until this node has applied everything that was committed before the call. Later reads are then linearizable.
-    package func barrier(timeout: TimeAmount = .seconds(5)) async throws {
-        try await loop.flatSubmit { [self] in
-            let promise = loop.makePromise(of: Void.self)
-            if let stopReason {
-                promise.fail(StoreRefusal.stopped(stopReason))
-            } else {
-                ask(Barrier(promise: promise, deadline: .now() + timeout))
-            }
-            return promise.futureResult
-        }
-        .get()
-    }
-
-    /// Waits until this node has applied every change that any node has acknowledged. For changes that are made from the local
-    /// state. A leader usually has them already; only a ``barrier(timeout:)`` can tell a follower.
-    package func catchUp() async throws {
-        if acknowledgedElsewhere.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
-    }
-
-    private func ask(_ barrier: Barrier) {
-        guard raft.status.leader != nil else { return waitingBarriers.append(barrier) }
-        var barrier = barrier
-        barrier.tried = .now()
-        let number = nextNumber
-        nextNumber += 1
-        barriers[number] = barrier
-        step(.read(number: number))
-    }
-
-    func isReadable(_ number: UInt64, _ index: LogIndex) {
-        guard let barrier = barriers.removeValue(forKey: number) else { return }
-        hasReaders.store(true, ordering: .sequentiallyConsistent)
-        if stateApplier.applied >= index { return barrier.promise.succeed() }
-        readable.append((index, barrier))
-    }
-
-    func answerBarriers(_ applied: LogIndex) {
-        defer { if readable.isEmpty { hasReaders.store(false, ordering: .sequentiallyConsistent) } }
-        readable.removeAll { waiting in
-            guard waiting.index <= applied else { return false }
-            waiting.barrier.promise.succeed()
-            return true
-        }
     }
 }

@@ -83,6 +83,7 @@ extension Replica {
         if raft.status.leader != nil { leaderSeen = .now() }
         proposeAtTick()
         tickSubmissions()
+        tickBarriers()
         reconcileMembers()
         if ticksSinceFlush >= Replica.flushTicks, isUnflushed {
             (ticksSinceFlush, isUnflushed) = (0, false)

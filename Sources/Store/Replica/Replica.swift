@@ -64,13 +64,15 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     /// Whether ``inbox`` or ``batch`` may hold changes that wait for the end of a round of replication.
     var isGathering = false
     var roundSize = RoundSize()
+    /// Whether a round began since the last tick.
     var hasRoundInTick = false
     /// Entries that wait to be applied together with later ones.
     var committed: [Entry] = []
     var lastHeartbeatAnswer: (message: Message, sent: NIODeadline)?
     var proposed: [UInt64: [Origin]] = [:]
     var submissions: [UInt64: Submission] = [:]
-    var barriers: [UInt64: Barrier] = [:]
+    var readRequest: ReadRequest?
+    /// Barriers for the next request.
     var waitingBarriers: [Barrier] = []
     var transfers: [UInt64: EventLoopPromise<Void>] = [:]
     var readable: [(index: LogIndex, barrier: Barrier)] = []
@@ -99,7 +101,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
     let hasReaders = Atomic(false)
-    /// The last entry that another node may acknowledge before this one has applied it. Any, unless this node leads.
+    /// The last entry that another node may acknowledge before this one has applied it. `.max` unless this node leads.
     let acknowledgedElsewhere = Atomic<LogIndex>(.max)
     let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
     private let leadership = Mutex<Status>(Status(role: .follower, term: 0, leader: nil))
