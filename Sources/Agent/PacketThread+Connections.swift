@@ -67,7 +67,9 @@ extension PacketThread {
 
     /// Reports to connections what their flows carried since the last call.
     func keepConnections(_ thread: any DatapathThread) {
-        let blocked = UInt16(ConnectionFlags.blocked)
+        let (syn, ack, blocked) = (
+            UInt16(ConnectionFlags.syn), UInt16(ConnectionFlags.ack), UInt16(ConnectionFlags.blocked)
+        )
         var newEntries = NewLogEntries()
         for (id, flow) in stateful {
             guard let slot = flows.find(id) else {
@@ -87,15 +89,18 @@ extension PacketThread {
             stateful[id]?.flags = statistics.tcpFlags
             // Report the time of the last packet, not the present: it may have come while no node ran.
             let used = min(now, statistics.usedNanoseconds)
+            // Without the ACK that was reported earlier, a server's SYN-ACK would begin a connection in the opposite direction.
+            let ofAnswers = flags & syn == 0 ? flags : flags | statistics.tcpFlags & ack
             for use in flow.uses {
-                let learned = Learned.connection(use.tuple, zone: use.zone, flags: use.isBlocked ? blocked : flags)
+                let learned = Learned.connection(
+                    use.tuple, zone: use.zone, flags: use.isBlocked ? blocked : use.isReturn ? ofAnswers : flags)
                 // An expired connection begins again only with a packet that is decided, not with the counters of a flow.
                 let known = use.isBlocked ? use.tuple.reversed : use.tuple
                 guard state.connection(known, zone: use.zone, flags: 0) != nil else { continue }
                 _ = state.learn(learned, now: used, newEntries: &newEntries)
             }
             for use in flow.translations {
-                let learned = Learned.translation(use, flags: flags)
+                let learned = Learned.translation(use, flags: use.isReturn ? ofAnswers : flags)
                 // Its ports may belong to another connection by now, with another translation.
                 guard state.translation(use.original, zone: use.zone)?.reply == use.reply else { continue }
                 _ = state.learn(learned, now: used, newEntries: &newEntries)

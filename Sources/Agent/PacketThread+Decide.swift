@@ -181,6 +181,8 @@ extension PacketThread {
         let owner = port.map { epoch.fabric.owner(of: simulator.ingress ?? $0) }
         for learned in simulator.verdict.learned {
             if !isPacket, !learned.isOfConnection { continue }
+            // No packet has just passed. The flow's counters tell a known translation when the last one did.
+            if !isPacket, case .translation(let use, _) = learned, !use.isNew { continue }
             switch state.learn(learned, owner: owner, now: now, newEntries: &newEntries) {
             case .news: news.formUnion(learned.tags)
             case .known: break

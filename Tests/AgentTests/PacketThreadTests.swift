@@ -122,8 +122,9 @@ import Wire
         #expect(scene.datapath.sent.count == 1 && scene.datapath.sent.allSatisfy { !$0.actions.isEmpty })
     }
 
-    @Test func `a connection on the ports of one that was reset is open, whatever the old one's flow says`() throws {
-        let scene = Scene(
+    /// Machine `one`, at port 1, takes only answers.
+    private func filtered() throws -> Scene {
+        Scene(
             try draw(
                 """
                 hosts: { h1: { address: 192.0.2.1 } }
@@ -136,12 +137,37 @@ import Wire
                           one: { host: h1, interface: one, mac: "0e:00:00:00:01:01", address: 10.0.1.11/24, security: closed }
                           two: { host: h1, interface: two, mac: "0e:00:00:00:01:02", address: 10.0.1.12/24 }
                 """))
-        func segment(_ flags: UInt8) -> [UInt8] {
+    }
+
+    /// A segment from `one` to `two`.
+    private func segment(_ flags: UInt8) -> [UInt8] {
+        Frame.tcp(
+            etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),
+            source: address("10.0.1.11"), destination: address("10.0.1.12"), sourcePort: 801, destinationPort: 80,
+            flags: flags)
+    }
+
+    @Test func `a SYN-ACK in the flow of earlier answers doesn't turn the connection round`() throws {
+        let scene = try filtered()
+        scene.send(segment(0x02), port: 1)
+        scene.send(
             Frame.tcp(
-                etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),
-                source: address("10.0.1.11"), destination: address("10.0.1.12"), sourcePort: 801, destinationPort: 80,
-                flags: flags)
+                etherSource: MACAddress(bits: 0x0e00_0000_0102), etherDestination: MACAddress(bits: 0x0e00_0000_0101),
+                source: address("10.0.1.12"), destination: address("10.0.1.11"), sourcePort: 80, destinationPort: 801,
+                flags: 0x12), port: 2)
+        let answers = try #require(scene.datapath.installed.first { $0.value.key.sourcePort == 80 }?.key)
+        // The server ends the connection, then answers the next one on the same ports. Flags add up.
+        for flags: UInt16 in [0x11, 0x13] {
+            scene.datapath.statistics[answers] = FlowStatistics()
+            scene.datapath.statistics[answers]?.tcpFlags = flags
+            scene.datapath.statistics[answers]?.usedNanoseconds = scene.thread.clock()
+            scene.advance(1_100_000_000)
+            #expect(scene.state.connections(limit: 9) { _ in true }.map(\.original.sourcePort) == [801])
         }
+    }
+
+    @Test func `a connection on the ports of one that was reset is open, whatever the old one's flow says`() throws {
+        let scene = try filtered()
         func phase() -> [ConnectionPhase] {
             scene.state.connections(limit: 9) { _ in true }.map(\.life.phase)
         }

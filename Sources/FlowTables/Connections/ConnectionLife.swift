@@ -62,7 +62,7 @@ package enum ConnectionPhase: String, Sendable, CaseIterable {
 /// TCP flags that ``ConnectionLife`` keeps (RFC 9293 section 3.1).
 package enum ConnectionFlags {
     static let fin: UInt8 = 0x01
-    static let syn: UInt8 = 0x02
+    package static let syn: UInt8 = 0x02
     package static let rst: UInt8 = 0x04
     package static let ack: UInt8 = 0x10
     /// Datagrams: the receiver's security groups drop them.
