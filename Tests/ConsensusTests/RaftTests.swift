@@ -122,8 +122,8 @@ private struct Member {
             member.receive(2, term: term, .heartbeatAnswer(round: round))
             return member.sent.contains { if case .append = $0.body { true } else { false } }
         }
-        let atOnce = (1...50).contains { isSentAgain(round: $0) }
-        let later = (51...54).contains { round in
+        let atOnce = (UInt64(1)...50).contains { isSentAgain(round: $0) }
+        let later = (UInt64(51)...54).contains { round in
             member.step(.tick)
             return isSentAgain(round: round)
         }

@@ -25,7 +25,7 @@ final class Bench {
     let datapath: any Datapath
     let numbers: [PortNumber]
     private let ends: [Descriptor]
-    private let handler: RecordingHandler
+    let handler: RecordingHandler
     static let deadlineNanoseconds: UInt64 = 5_000_000_000
 
     /// Runs a test on a thread in a fresh namespace.
