@@ -36,7 +36,7 @@ extension PacketThread {
         if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
             if holdsForState(packet, at: port, attempt) { return false }
         }
-        if picksUp(packet.key) || givesAddress, !mayPickUp { simulator.refuse(.notCaughtUp) }
+        if comesTooEarly(packet.key) { simulator.refuse(.notCaughtUp) }
         var simulations = 1
         while !learnFromVerdict(thread, at: port), simulations < AgentLimits.translationAttempts {
             simulate(packet, at: port)

@@ -114,9 +114,12 @@ extension PacketThread {
         simulator.verdict.learned.contains { learned in if case .lease = learned { true } else { false } }
     }
 
-    /// Whether this host may begin a translation in the middle of a connection. After a start it first has to compare its state with
-    /// another host, which may know the connection. The sender repeats its segment.
-    var mayPickUp: Bool { epoch.replication?.isCaughtUp ?? true }
+    /// Whether the last simulated packet needs state that another host may have, while this one has just started. Its sender
+    /// repeats it.
+    func comesTooEarly(_ key: FlowKey) -> Bool {
+        guard let replication = epoch.replication else { return false }
+        return picksUp(key) && !replication.mayPickUp(now: now) || givesAddress && !replication.isCaughtUp
+    }
 
     /// Whether the last simulated packet may wait for another host's state of its connection.
     private func mayWaitForState(_ port: Tag) -> Bool {

@@ -52,7 +52,7 @@ package final class FlowReplication: Sendable {
     /// Called on packet threads when something waits to be sent, and ``step(now:)`` is due soon.
     private let onPending: @Sendable () -> Void
     private let counted = Mutex(ReplicationCounters())
-    private let caughtUp = Atomic<Bool>(false)
+    private let catchUp = Mutex(CatchUp())
     private let flushes = Mutex(Flushing())
     private let recentRequesters = RecentRequesters()
 
@@ -96,6 +96,7 @@ package final class FlowReplication: Sendable {
             return replicator.gather
         }
         flushes.withLock { $0.gather = gather }
+        catchUp.withLock { $0.setPeers(peers) }
         onPending()
     }
 
@@ -110,11 +111,13 @@ package final class FlowReplication: Sendable {
         table.replicationLog.replicator.withLock { $0.status(of: peer) }
     }
 
-    /// Whether this host has compared its tables with others since its start. Before that, the others may know state that it
-    /// lacks. So it must not adopt connections in their middle, nor lease addresses.
-    package var isCaughtUp: Bool { caughtUp.load(ordering: .relaxed) }
-    /// Marks this host as caught up: it has compared its tables in full, or there is no host to compare them with.
-    package func setCaughtUp() { caughtUp.store(true, ordering: .relaxed) }
+    /// See ``CatchUp/isCaughtUp``.
+    package var isCaughtUp: Bool { catchUp.withLock { $0.isCaughtUp } }
+    /// See ``CatchUp/mayPickUp(now:)``.
+    package func mayPickUp(now: UInt64) -> Bool { catchUp.withLock { $0.mayPickUp(now: now) } }
+    package func comparedInFull(with peer: PeerID, now: UInt64) { catchUp.withLock { $0.compared(peer, now: now) } }
+    /// Marks this host as caught up, because there is no host to compare its tables with.
+    package func setCaughtUp() { catchUp.withLock { $0.giveUp() } }
 
     // MARK: - Sending
 

@@ -270,7 +270,7 @@ final class StateService: NodeService, ReplicationSource {
             if differs { progress.differed &+= 1 }
             progress.took.add(monotonicNanoseconds() - began)
         }
-        if isFull { replication.setCaughtUp() }
+        if isFull { replication.comparedInFull(with: peer, now: monotonicNanoseconds()) }
         return true
     }
 

@@ -39,7 +39,7 @@ extension FlowWorld {
                     at: now + delay(100...3000))
             } else if isFull {
                 node.owed.removeAll { $0 == hosts[from].id }
-                node.replication.setCaughtUp()
+                node.replication.comparedInFull(with: hosts[from].id, now: now)
             }
         case .offer(let to, let rows): merge(rows, at: to)
         default: break
