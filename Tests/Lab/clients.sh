@@ -132,7 +132,7 @@ for _ in range(50):
 s.send(b"x"); assert s.recv(10) == b"y"; print("open", flush=True)
 sys.stdin.readline(); s.send(b"x"); assert s.recv(10) == b"y"; print("still", flush=True)
 ' <"$dump.go" >"$dump" & client=$!
-        exec 4>"$dump.go"; eventually 10 grep -q open "$dump" || true
+        exec 4>"$dump.go"; eventually 10 grep -qx open "$dump" || true
         sed "/^  ${TENANTS:-}acme:/,/^ \{0,2\}[a-z]/ { /id: http/d }" "$manifest" >"$dump.yaml"; selvage lab apply "$dump.yaml"
         echo go >&4; exec 4>&-; wait $client; cat "$dump"; grep -q still "$dump"; kill $server 2>/dev/null || true; rm -f "$dump.go"
         say and no other begins; { at acme/inside/guest curl -sS -m 2 http://10.0.1.11:443 2>&1 || true; } | grep -q 'timed out'
