@@ -41,7 +41,7 @@ test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluste
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and an upgrade from the last release: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples package floors unit kernel guests upgrade operation integrations
+	$(MAKE) DEPTH=full lint build sim cluster examples package floors unit kernel guests upgrade operation integrations fuzz
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)

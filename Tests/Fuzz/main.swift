@@ -71,7 +71,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = VXLAN.parse(bytes.bytes)
     case 2: _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
     case 3:
-        if let manifest = try? ManifestReader.read(ManifestFile.text(of: bytes), file: "fuzz") {
+        if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes)), file: "fuzz") {
             _ = Fabric(manifest.topology, localHost: "h1")
         }
     case 4:
