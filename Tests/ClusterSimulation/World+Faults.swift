@@ -80,10 +80,12 @@ extension World {
     /// A disk is replaced by an empty one. Its member stays down and is removed, while the others still are a majority.
     private func wipe(_ victim: SimulatedNode) {
         guard wiped == nil, Int.random(in: 0..<4, using: &faultRandom) == 0 else { return }
-        // Every configuration that may be in force must do without it.
+        // Every configuration that may be in force must do without it. A joining member may be promoted before it is missed.
         let configurations = nodes.values.compactMap { $0.raft?.members }
         guard configurations.count == nodes.count,
-            configurations.allSatisfy({ !$0.isJoint && ($0.voters.count >= 3 || !$0.isVoter(victim.id)) }),
+            configurations.allSatisfy({
+                !$0.isJoint && ($0.voters.count >= 3 || $0.role(of: victim.id) ?? .learner == .learner)
+            }),
             Set(configurations.map(\.voters)).count == 1
         else { return }
         count("wiped disk")
