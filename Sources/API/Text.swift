@@ -2,7 +2,7 @@
 import Linux
 import Wire
 
-/// Seconds since the Unix epoch.
+/// Seconds since the Unix epoch, for endpoints. They cannot import `Linux`: its `Reply` would clash with that of `HTTP`.
 func wallClock() -> Int64 { wallSeconds() }
 
 /// Decodes hexadecimal digits. `nil` if the text isn't valid.

@@ -10,7 +10,7 @@ class Shared: @unchecked Sendable, Equatable {
     static func == (a: Shared, b: Shared) -> Bool { a === b || a.equals(b) }
 }
 
-/// The typed box. A tree holds values of one type, so readers know the type.
+/// The typed box. A tree holds values of one type, so readers know the type. Sendable because its value is, and is constant.
 final class SharedValue<Value: Sendable & Equatable>: Shared, @unchecked Sendable {
     let value: Value
 
