@@ -33,17 +33,15 @@ package final class APIServer: Sendable {
     /// Starts both servers. Returns when they accept connections.
     package func start(socket: String, host: String, port: Int) async throws {
         let endpoints = APIServer.endpoints(of: node)
-        let local = APIResponder(endpoints, foreign: ForeignEndpoints(node: node, isLocal: true).endpoint) { _, _ in
-            Caller(name: "the local operator", role: .operator)
-        }
+        let local = APIResponder(
+            endpoints, foreign: ForeignEndpoints(node: node, isLocal: true).endpoint,
+            identify: { _ in Caller(name: "the local operator", role: .operator) })
         try await serve(at: .socket(socket), local)
-        let remote = APIResponder(endpoints, foreign: ForeignEndpoints(node: node, isLocal: false).endpoint) {
-            [self] headers, certificate throws(APIError) in
-            if let certificate, let client = ClientIdentity(certificate) {
-                clients.withLock { $0[client.name] = certificate }
-            }
-            return try Caller.identify(headers, certificate, node.replica)
-        }
+        let remote = APIResponder(
+            endpoints, foreign: ForeignEndpoints(node: node, isLocal: false).endpoint,
+            onCertificate: { [self] certificate in
+                if let client = ClientIdentity(certificate) { clients.withLock { $0[client.name] = certificate } }
+            }, identify: { [replica = node.replica] credential throws(APIError) in try Caller(credential, replica) })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
     }
 

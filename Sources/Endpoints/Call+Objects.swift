@@ -76,13 +76,12 @@ extension Caller {
     {
         var members = object.value(Style(.api, hidesSecrets: !seesSecrets)).members
         members.append(.init("name", .string(object.key.name)))
-        if let bridge = object.as(Bridge.self), let topology {
+        if let topology, let bridge = object.as(Bridge.self) {
             members.append(.init("mtu", .integer(topology.mtu(of: bridge))))
         }
         if let version {
-            members += [
-                .init("created", .integer(Int(version.created))), .init("revision", .integer(Int(version.modified))),
-            ]
+            members.append(.init("created", .integer(Int(version.created))))
+            members.append(.init("revision", .integer(Int(version.modified))))
         }
         return Value(.object(members))
     }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
-import NIOHTTP1
 import Store
 import TLS
 import Wire
@@ -14,35 +13,46 @@ package struct Caller: Sendable {
 
     package init(name: String, role: AccessRole?) { (self.name, self.role) = (name, role) }
 
-    /// Identifies the caller by API key or client certificate.
-    package static func identify(
-        _ headers: HTTPHeaders, _ certificate: Certificate?, _ replica: Replica
-    ) throws(APIError) -> Caller {
-        // OpenStack's clients have a field of their own.
-        if let header = headers.first(name: "authorization")
-            ?? headers.first(name: "x-auth-token").map({ "Bearer \($0)" })
-        {
-            var parts = header.pieces(between: " ")
-            parts.removeAll { $0.isEmpty }
-            guard parts.count == 2, parts[0] == "Bearer" || parts[0].lowercased() == "bearer",
-                let caller = AccessKeys.caller(parts[1], replica)
-            else {
-                throw APIError(401, "unauthorized", "Not authenticated", "the key is invalid or has expired")
-            }
-            return caller
-        }
-        guard let certificate else { return Caller(name: "you", role: nil) }
-        let state = replica.state
-        if let peer = PeerIdentity(certificate) {
-            // A removed node still has its certificate, but must not get access.
-            let isMember = peer.cluster == state.cluster?.id && state.nodes[peer.node] != nil
+    /// Checks a credential against the cluster's current state: keys expire or are deleted, and nodes are removed.
+    package init(_ credential: Credential, _ replica: Replica) throws(APIError) {
+        (name, role) = ("you", nil)
+        switch credential {
+        case .none: break
+        case .key(let shown):
+            guard let shown, let key = replica.withState({ $0.keys[shown.name] }),
+                Cryptography.areEqual(shown.secretHash, key.secretHash), key.expires == 0 || key.expires > wallSeconds()
+            else { throw APIError(401, "unauthorized", "Not authenticated", "the key is invalid or has expired") }
+            (name, role) = ("key " + shown.name, key.role)
+        case .node(let peer):
+            let isMember = replica.withState { peer.cluster == $0.cluster?.id && $0.nodes[peer.node] != nil }
             // Nodes only read here. They propose changes over their own connections, as cluster members.
-            return Caller(name: "node \(peer.node)", role: isMember ? .viewer : nil)
+            (name, role) = ("node \(peer.node)", isMember ? .viewer : nil)
+        case .client(let client):
+            if replica.withState({ client.cluster == $0.cluster?.id }) { (name, role) = (client.name, client.role) }
         }
-        guard let client = ClientIdentity(certificate), client.cluster == state.cluster?.id else {
-            return Caller(name: "you", role: nil)
+    }
+}
+
+/// The identity that a request claims, with its proof. It follows from the request alone, so a connection can keep it.
+package enum Credential: Sendable {
+    case none
+    /// `nil` if the text isn't a key.
+    case key((name: String, secretHash: [UInt8])?)
+    case node(PeerIdentity)
+    case client(ClientIdentity)
+
+    /// - Parameter authorization: the header field. It takes precedence over the certificate.
+    init(authorization: String?, _ certificate: Certificate?) {
+        guard let authorization else {
+            self =
+                certificate.flatMap {
+                    PeerIdentity($0).map(Credential.node) ?? ClientIdentity($0).map(Credential.client)
+                }
+                ?? .none
+            return
         }
-        return Caller(name: client.name, role: client.role)
+        let parts = authorization.pieces(between: " ").filter { !$0.isEmpty }
+        self = .key(parts.count == 2 && parts[0].lowercased() == "bearer" ? AccessKeys.read(parts[1]) : nil)
     }
 }
 
@@ -50,15 +60,12 @@ package struct Caller: Sendable {
 package enum AccessKeys {
     package static func text(name: String, secret: [UInt8]) -> String { "selvage.\(name).\(hexadecimal(secret))" }
 
-    static func caller(_ text: String, _ replica: Replica) -> Caller? {
+    fileprivate static func read(_ text: String) -> (name: String, secretHash: [UInt8])? {
         let parts = text.pieces(between: ".")
-        guard parts.count >= 3, parts[0] == "selvage" else { return nil }
-        let name = parts.count == 3 ? parts[1] : parts[1..<parts.count - 1].joined(separator: ".")
-        guard let key = replica.withState({ $0.keys[name] }), let secret = parts[parts.count - 1].hexadecimalBytes,
-            Cryptography.areEqual(Cryptography.sha256(secret), key.secretHash),
-            key.expires == 0 || key.expires > wallSeconds()
-        else { return nil }
-        return Caller(name: "key \(name)", role: key.role)
+        guard parts.count >= 3, parts[0] == "selvage", let secret = parts[parts.count - 1].hexadecimalBytes else {
+            return nil
+        }
+        return (parts[1..<parts.count - 1].joined(separator: "."), Cryptography.sha256(secret))
     }
 }
 

@@ -302,7 +302,7 @@ package struct ObjectEndpoints {
             }
             throw error
         }
-        let waited = try await wait(call, revision, node)
+        let waited = call.query.isEmpty ? nil : try await wait(call, revision, node)
         // Only the answer about a bridge needs other objects. A copy of the state would make the next change copy parts of it.
         if key.kind != Bridge.kind,
             case (let saved?, let version) = node.replica.withState({ ($0.topology[key], $0.version(of: key)) })

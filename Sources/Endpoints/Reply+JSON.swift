@@ -4,12 +4,15 @@ import FoundationEssentials
 import HTTP
 import NIOCore
 import Topology
+import Wire
 
 extension Reply {
     package static func json(_ value: Value, status: Int = 200, headers: [(String, String)] = []) -> Reply {
-        Reply(
+        var text = TextBuffer(capacity: 512)
+        value.writeJSON(&text)
+        return Reply(
             status: status, type: "application/json", headers: headers,
-            body: .bytes(value.json.withUnsafeBytes { ByteBuffer(copying: $0) }))
+            body: .bytes(text.withBytes { ByteBuffer(copying: $0) }))
     }
 
     package static func json(_ value: some Encodable, status: Int = 200, headers: [(String, String)] = []) throws

@@ -8,7 +8,7 @@ import Store
 import TLS
 
 /// Finds the endpoint of a request and checks the caller's access. Each failure becomes a problem report (RFC 9457).
-package struct APIResponder: Responder {
+package final class APIResponder: Responder {
     /// Maximum size of a request's body, in bytes.
     static let bodyLimit = 8 << 20
     /// The same for endpoints without authentication.
@@ -17,21 +17,27 @@ package struct APIResponder: Responder {
     private let routes: [Route]
     private let tree: RouteTree
     private let foreign: @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?
-    private let identify: @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
+    private let identify: @Sendable (Credential) throws(APIError) -> Caller
+    private let onCertificate: @Sendable (Certificate) -> Void
 
-    /// - Parameter foreign: finds the endpoint for a path that none of `endpoints` has.
+    /// - Parameters:
+    ///   - foreign: finds the endpoint for a path that none of `endpoints` has.
+    ///   - onCertificate: called for each connection whose client presents one.
     package init(
         _ endpoints: [Endpoint], foreign: @escaping @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?,
-        identify: @escaping @Sendable (HTTPHeaders, Certificate?) throws(APIError) -> Caller
+        onCertificate: @escaping @Sendable (Certificate) -> Void = { _ in },
+        identify: @escaping @Sendable (Credential) throws(APIError) -> Caller
     ) {
         routes = endpoints.map(Route.init)
         tree = RouteTree(endpoints.map(\.path))
         self.foreign = foreign
+        self.onCertificate = onCertificate
         self.identify = identify
     }
 
-    package func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission {
-        do { return .accepted(try accept(head, certificate)) } catch { return .refused(.error(error)) }
+    package func makeGate(for certificate: Certificate?) -> any RequestGate {
+        if let certificate { onCertificate(certificate) }
+        return Gate(self, certificate)
     }
 
     package func reply(to fault: RequestFault) -> Reply {
@@ -48,7 +54,7 @@ package struct APIResponder: Responder {
         return .error(error)
     }
 
-    private func accept(_ head: HTTPRequestHead, _ certificate: Certificate?) throws(APIError) -> AcceptedRequest {
+    fileprivate func accept(_ head: HTTPRequestHead, _ credential: Credential) throws(APIError) -> AcceptedRequest {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
         let (candidates, names) = tree.find(target.path)
         let other = candidates.isEmpty ? foreign(head, target) : nil
@@ -68,7 +74,7 @@ package struct APIResponder: Responder {
         }
         // Open endpoints don't authenticate, so that a stale key can't fail there.
         let access = route.endpoint.access
-        let caller = access == .open ? Caller(name: "you", role: nil) : try identify(head.headers, certificate)
+        let caller = access == .open ? Caller(name: "you", role: nil) : try identify(credential)
         switch access {
         case .open: break
         case .known, .operator:
@@ -87,12 +93,37 @@ package struct APIResponder: Responder {
             caller: caller, path: names, query: target.query,
             ifMatch: ifMatch.map { $0.hasSuffix("\"") ? String($0.dropLast()) : String($0) },
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
-        let (identify, headers) = (identify, head.headers)
-        call.isStillKnown = { (try? identify(headers, certificate))?.role == caller.role }
+        call.isStillKnown = { [identify] in (try? identify(credential))?.role == caller.role }
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }
         return AcceptedRequest(route, call, type: head.headers.first(name: "content-type"))
+    }
+}
+
+/// Remembers the credential of a connection's last request: hashing a key or reading a certificate takes a tenth of a request.
+private final class Gate: RequestGate {
+    private let responder: APIResponder
+    private let certificate: Certificate?
+    private var last: (authorization: String?, credential: Credential)
+
+    init(_ responder: APIResponder, _ certificate: Certificate?) {
+        (self.responder, self.certificate) = (responder, certificate)
+        last = (nil, Credential(authorization: nil, certificate))
+    }
+
+    func admit(_ head: HTTPRequestHead) -> Admission {
+        // OpenStack's clients have a field of their own.
+        let field =
+            head.headers.first(name: "authorization") ?? head.headers.first(name: "x-auth-token").map { "Bearer \($0)" }
+        // In constant time: behind a proxy, the last key may be that of another client.
+        if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, certificate)) }
+        do { return .accepted(try responder.accept(head, last.credential)) } catch { return .refused(.error(error)) }
+    }
+
+    private func isSame(_ a: String?, _ b: String?) -> Bool {
+        guard let a, let b else { return a == nil && b == nil }
+        return Cryptography.areEqual(a, b)
     }
 }
 

@@ -12,7 +12,7 @@ package final class Reading {
     package let dialect: Dialect
     package private(set) var mistakes: [(position: Value.Position, object: String, reason: String, remedy: String)] = []
     /// Positions of objects by their names in messages, for mistakes that are found after reading.
-    private var positions: [String: Value.Position] = [:]
+    private var positions = [String: Value.Position]()
 
     package init(_ dialect: Dialect) { self.dialect = dialect }
 

@@ -35,16 +35,20 @@ extension Record {
         let dialect = reading.dialect
         let given = dialect == .manifest ? Self.spelling.expand(value) : value
         let own = dialect == .api ? fields : fields.filter { $0.applies(self) }
-        // Most fields are absent, so the search is by member. Bit n: field n modulo 64 may be there.
+        // Most fields are absent, so the search is by member. Bit n: field n modulo 64 has to be read.
         var (present, isKnown) = (UInt64(0), given.isObject || given.isNull)
-        for member in given.members {
-            var index = 0
-            while index < own.count, !own[index].isNamed(member.key, in: dialect) { index += 1 }
-            if index < own.count {
-                present |= 1 &<< UInt64(index)
-            } else if !others.contains(member.key) {
-                isKnown = false
+        // This runs unspecialized, where a buffer is much cheaper to index than an array.
+        own.withUnsafeBufferPointer { own in
+            for member in given.members {
+                var index = 0
+                while index < own.count, !own[index].isNamed(member.key, in: dialect) { index += 1 }
+                if index < own.count {
+                    present |= 1 &<< UInt64(index)
+                } else if !others.contains(member.key) {
+                    isKnown = false
+                }
             }
+            for index in 0..<own.count where own[index].isReadIfAbsent { present |= 1 &<< UInt64(index) }
         }
         // Listing all known keys would cost more than reading the record.
         if !isKnown {
@@ -52,7 +56,7 @@ extension Record {
             _ = reading.members(given, scope.object, known: known + others)
         }
         guard given.isObject || given.isNull else { return false }
-        for index in 0..<own.count where present &>> UInt64(index) & 1 == 1 || own[index].isReadIfAbsent {
+        for index in 0..<own.count where present &>> UInt64(index) & 1 == 1 {
             if own[index].key.exists(in: dialect) { own[index].read(given, into: &self, scope) }
         }
         guard reading.mistakes.count == before else { return false }
@@ -64,18 +68,21 @@ extension Record {
     package func value(_ style: Style, _ spelling: Spelling = Self.spelling, fields: [Field] = Self.fields) -> Value {
         let (dialect, isPlain) = (style.dialect, isPlain)
         var members: [Value.Member] = []
-        members.reserveCapacity(min(fields.count, 10))
-        for field in fields where field.key.exists(in: dialect) && !(isPlain && field.isRare) {
-            guard field.isWritten(self, dialect) else { continue }
-            let value = field.write(self, style)
-            if dialect == .manifest, field.key.name == spelling.body { return value }
-            if dialect == .manifest, field.key.isInline {
-                members += value.members
-            } else {
-                members.append(.init(field.key.name(in: dialect), spelling.shape(value, dialect)))
+        members.reserveCapacity(10)
+        return fields.withUnsafeBufferPointer { fields in
+            for index in 0..<fields.count where !(isPlain && fields[index].isRare) {
+                let field = fields[index]
+                guard field.key.exists(in: dialect), field.isWritten(self, dialect) else { continue }
+                let value = field.write(self, style)
+                if dialect == .manifest, field.key.name == spelling.body { return value }
+                if dialect == .manifest, field.key.isInline {
+                    members += value.members
+                } else {
+                    members.append(.init(field.key.name(in: dialect), spelling.shape(value, dialect)))
+                }
             }
+            return Value(.object(members))
         }
-        return Value(.object(members))
     }
 
     /// Restores the secrets that were hidden from the author of this record.

@@ -105,11 +105,16 @@ package indirect enum Schema: Sendable {
             }
             return nil
         case (.object(let properties), .object(let members)), (.named(_, let properties), .object(let members)):
-            for member in members where !properties.indices.contains(where: { properties[$0].name == member.key }) {
-                let known = properties.map(\.name).joined(separator: ", ")
-                return "\(place.isEmpty ? "" : "\(place): ")\"\(member.key)\" is not known here; there are \(known)"
+            // Bit n: property n modulo 64 may be there.
+            var present: UInt64 = 0
+            for member in members {
+                guard let index = properties.indices.first(where: { properties[$0].name == member.key }) else {
+                    let known = properties.map(\.name).joined(separator: ", ")
+                    return "\(place.isEmpty ? "" : "\(place): ")\"\(member.key)\" is not known here; there are \(known)"
+                }
+                present |= 1 &<< UInt64(index)
             }
-            for index in properties.indices {
+            for index in properties.indices where present &>> UInt64(index) & 1 == 1 || properties[index].isRequired {
                 let name = properties[index].name
                 var path: String { place.isEmpty ? name : "\(place).\(name)" }
                 guard let member = value[name] else {

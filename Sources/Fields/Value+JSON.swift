@@ -11,15 +11,14 @@ extension Value {
 
     /// The value as compact JSON with sorted keys.
     package var json: [UInt8] {
-        var out: [UInt8] = []
-        out.reserveCapacity(512)
+        var out = TextBuffer(capacity: 512)
         writeJSON(&out)
-        return out
+        return out.bytes
     }
 
-    private func writeJSON(_ out: inout [UInt8]) {
+    package func writeJSON(_ out: inout TextBuffer) {
         func put(_ character: Unicode.Scalar) { out.append(ascii: character) }
-        func quote(_ text: String) { if !out.append(quotingPlain: text) { out += inQuotes(text).utf8 } }
+        func quote(_ text: String) { if !out.append(quotingPlain: text) { out.append(inQuotes(text)) } }
         switch content {
         case .string(let text): quote(text)
         case .array(let items):
@@ -42,7 +41,7 @@ extension Value {
             put("}")
         case .integer(let number): out.append(decimal: number)
         case .boolean(let flag): out.append(literal: flag ? "true" : "false")
-        case .number, .null: out += (text ?? "null").utf8
+        case .number, .null: out.append(text ?? "null")
         }
     }
 

@@ -3,6 +3,7 @@ import Glibc
 import NIOCore
 import NIOHTTP1
 import TLS
+import Wire
 
 /// A client connection. Handles one request at a time, and answers in order.
 ///
@@ -43,6 +44,8 @@ final class HTTPConnection: ChannelDuplexHandler {
     /// The part of the request's body received so far. Kept outside `state`, which is copied each time it is examined.
     private var body = ByteBuffer()
     private var certificate: Certificate?
+    /// Made for the first request, when the certificate is known.
+    private lazy var gate = responder.makeGate(for: certificate)
     /// The connection closes after the current response.
     private var isLast = false
     /// Whether the response in progress is a stream.
@@ -140,7 +143,7 @@ final class HTTPConnection: ChannelDuplexHandler {
         self.head = head
         body = ByteBuffer()
         let request: any PendingRequest
-        switch responder.admit(head, certificate) {
+        switch gate.admit(head) {
         case .refused(let refusal): return refuse(refusal, context)
         case .accepted(let accepted): request = accepted
         }
@@ -241,8 +244,10 @@ final class HTTPConnection: ChannelDuplexHandler {
         if !head.isKeepAlive { isLast = true }
         let response = ResponseHead(reply: reply, isHTTP10: isHTTP10, isLast: isLast, date: date.text)
         isChunked = response.isChunked
+        var text = TextBuffer(capacity: 256)
         var out = ByteBufferAllocator().buffer(capacity: size)
-        response.bytes.withUnsafeBytes { _ = out.writeBytes($0) }
+        response.write(to: &text)
+        text.withBytes { _ = out.writeBytes($0) }
         return out
     }
 

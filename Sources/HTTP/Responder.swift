@@ -5,11 +5,16 @@ import TLS
 
 /// The application behind an ``HTTPServer``. Called on event loops, so it must not block.
 package protocol Responder: Sendable {
-    /// Checks a request by its head, before the body is read.
+    /// Called once for each connection.
     ///
     /// - Parameter certificate: the client's certificate, if it presented one.
-    func admit(_ head: HTTPRequestHead, _ certificate: Certificate?) -> Admission
+    func makeGate(for certificate: Certificate?) -> any RequestGate
     func reply(to fault: RequestFault) -> Reply
+}
+
+/// Checks the requests of one connection by their heads, before the bodies are read. Confined to the connection's event loop.
+package protocol RequestGate: AnyObject {
+    func admit(_ head: HTTPRequestHead) -> Admission
 }
 
 /// The result of checking a request's head.

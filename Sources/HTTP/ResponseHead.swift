@@ -15,9 +15,7 @@ struct ResponseHead {
     /// A stream's length is unknown. HTTP/1.0 marks its end by closing the connection.
     var isChunked: Bool { if case .stream = reply.body { !isHTTP10 } else { false } }
 
-    var bytes: [UInt8] {
-        var out: [UInt8] = []
-        out.reserveCapacity(256)
+    func write(to out: inout TextBuffer) {
         func put(_ text: StaticString) { out.append(literal: text) }
         // A line break would let a value add fields of its own.
         func put(text: String) { out.append(line: text) }
@@ -48,7 +46,6 @@ struct ResponseHead {
         }
         if isLast || isHTTP10 { put(isLast ? "\r\nConnection: close" : "\r\nConnection: keep-alive") }
         put("\r\n\r\n")
-        return out
     }
 }
 

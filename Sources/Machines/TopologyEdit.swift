@@ -14,7 +14,7 @@ package struct TopologyEdit: Sendable {
 
     package mutating func put(_ object: any ObjectType) {
         var object = TopologyObject(object)
-        object.content.assignedKey = base[object.key]?.content.assignedKey ?? 0
+        object.assignedKey = base[object.key]?.assignedKey ?? 0
         topology[object.key] = object
         touched.insert(object.key)
     }

@@ -12,6 +12,7 @@ package final class StateStore {
     private let database: Database
     private let put: Statement
     private let delete: Statement
+    private let deleteRange: Statement
 
     /// Opens a state, or creates an empty one.
     package init(path: String) throws(StoreError) {
@@ -35,6 +36,7 @@ package final class StateStore {
                 """)
             put = try database.prepare("INSERT OR REPLACE INTO rows VALUES (?, ?, ?)")
             delete = try database.prepare("DELETE FROM rows WHERE kind = ? AND name = ?")
+            deleteRange = try database.prepare("DELETE FROM rows WHERE kind = ? AND name BETWEEN ? AND ?")
         } catch { throw error.isBusy ? .inUse(path) : .disk(error) }
     }
 
@@ -58,24 +60,27 @@ package final class StateStore {
     }
 
     /// Writes the rows that some entries changed, atomically. They are durable after ``makeDurable()``.
-    func write(_ rows: [RowKey: [UInt8]?], of state: ClusterState) throws(StoreError) {
+    func write(_ pending: PendingRows, of state: ClusterState) throws(StoreError) {
         do throws(SQLiteError) {
             try database.transaction { () throws(SQLiteError) in
                 // Entries don't report these two, since nearly each changes them.
-                for key in [RowKey.meta, .counters] {
-                    if let bytes = state.row(key) {
-                        try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
-                    }
-                }
-                for (key, bytes) in rows {
-                    if let bytes {
-                        try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
-                    } else {
-                        try delete.run(.integer(Int64(key.code)), .text(key.name))
-                    }
+                for key in [RowKey.meta, .counters] { try write(key, state.row(key)) }
+                for (key, bytes) in pending.rows { try write(key, bytes) }
+                for client in pending.sessions {
+                    // The name of an answer is that of its session, a space and a decimal number.
+                    let (session, kind) = (RowKey.session(client), RowKey.answer(client, 0).code)
+                    try deleteRange.run(.integer(Int64(kind)), .text(session.name + " "), .text(session.name + " :"))
+                    try write(session, nil)
+                    for key in state.sessions.rowKeys(of: client) { try write(key, state.row(key)) }
                 }
             }
         } catch { throw .disk(error) }
+    }
+
+    /// Writes a row, or without bytes deletes it.
+    private func write(_ key: RowKey, _ bytes: [UInt8]?) throws(SQLiteError) {
+        guard let bytes else { return try delete.run(.integer(Int64(key.code)), .text(key.name)) }
+        try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
     }
 
     /// Replaces the whole state, atomically and durably.
@@ -83,10 +88,7 @@ package final class StateStore {
         do throws(SQLiteError) {
             try database.transaction { () throws(SQLiteError) in
                 try database.run("DELETE FROM rows")
-                for key in state.rowKeys {
-                    guard let bytes = state.row(key) else { continue }
-                    try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
-                }
+                for key in state.rowKeys { try write(key, state.row(key)) }
             }
         } catch { throw .disk(error) }
         try makeDurable()

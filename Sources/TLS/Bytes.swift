@@ -32,6 +32,10 @@ package enum Cryptography {
     package static func areEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool {
         a.count == b.count && CRYPTO_memcmp(a, b, a.count) == 0
     }
+
+    package static func areEqual(_ a: String, _ b: String) -> Bool {
+        a.utf8.count == b.utf8.count && CRYPTO_memcmp(a, b, a.utf8.count) == 0
+    }
 }
 
 /// Bytes as lower-case hexadecimal digits.

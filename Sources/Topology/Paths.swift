@@ -24,7 +24,23 @@ public struct DevicePath: Hashable, Sendable, Comparable, CustomStringConvertibl
     /// `tenant/device`.
     public var description: String { "\(tenant)/\(name)" }
 
-    public static func < (a: DevicePath, b: DevicePath) -> Bool { (a.tenant, a.name) < (b.tenant, b.name) }
+    public static func < (a: DevicePath, b: DevicePath) -> Bool {
+        a.tenant == b.tenant ? a.name < b.name : a.tenant < b.tenant
+    }
+}
+
+extension DevicePath: NameKey {
+    public static func == (a: DevicePath, b: DevicePath) -> Bool {
+        isSameName(a.name, b.name) && isSameName(a.tenant, b.tenant)
+    }
+
+    func add(to hash: inout NameHash) {
+        hash.add(tenant)
+        hash.add(name)
+    }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
+    public func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
 }
 
 /// The name of a port: `tenant/device/port`.
@@ -50,24 +66,44 @@ public struct PortPath: Hashable, Sendable, Comparable, CustomStringConvertible 
 
     /// The ``stableHash(_:)`` of a prefix followed by the description, without making that text.
     package func hashOfName(after prefix: String = "") -> UInt64 {
-        StableHash().adding(prefix).adding(device.tenant).adding("/").adding(device.name).adding("/").adding(name).value
+        let start = prefix.isEmpty ? StableHash() : StableHash().adding(prefix)
+        return start.adding(device.tenant).addingSlash.adding(device.name).addingSlash.adding(name).value
     }
 
-    public static func < (a: PortPath, b: PortPath) -> Bool { (a.device, a.name) < (b.device, b.name) }
+    public static func < (a: PortPath, b: PortPath) -> Bool {
+        a.device == b.device ? a.name < b.name : a.device < b.device
+    }
+}
+
+extension PortPath: NameKey {
+    public static func == (a: PortPath, b: PortPath) -> Bool { isSameName(a.name, b.name) && a.device == b.device }
+
+    func add(to hash: inout NameHash) {
+        device.add(to: &hash)
+        hash.add(name)
+    }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
+    public func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
 }
 
 /// A 64-bit hash of a name that is the same on every node and in every run (FNV-1a with a finishing mix).
 package func stableHash(_ text: String) -> UInt64 { StableHash().adding(text).value }
 
 private struct StableHash {
-    private var state: UInt64 = 0xcbf2_9ce4_8422_2325
+    var state: UInt64 = 0xcbf2_9ce4_8422_2325
 
     func adding(_ text: String) -> StableHash {
         // A variable: its bytes are read in place, a constant's one by one.
         var (text, hash) = (text, self)
-        text.withUTF8 { for byte in $0 { hash.state = (hash.state ^ UInt64(byte)) &* 0x100_0000_01b3 } }
+        text.withUTF8 { for byte in $0 { hash = hash.adding(byte: byte) } }
         return hash
     }
+
+    var addingSlash: StableHash { adding(byte: UInt8(ascii: "/")) }
+
+    @inline(__always)
+    private func adding(byte: UInt8) -> StableHash { StableHash(state: (state ^ UInt64(byte)) &* 0x100_0000_01b3) }
 
     var value: UInt64 {
         let hash = (state ^ state >> 33) &* 0xff51_afd7_ed55_8ccd

@@ -6,11 +6,11 @@ import Wire
 ///
 /// Each device has its own tree. A change copies a few nodes of that tree, and comparisons skip shared trees.
 package struct PortTable: Sendable, Equatable {
-    private var devices: [DevicePath: TreeDictionary<String, Shared>] = [:]
+    private var devices: [DevicePath: TreeDictionary<Name, Shared>] = [:]
     /// Ports by host and interface. Validation rejects several ports on one interface.
     private var bindings: [String: [String: [PortPath]]] = [:]
-    /// Counts bridge ports per hashed ``StationName``. A count above one is a hash collision, or a duplicate that
-    /// validation reports.
+    /// Counts bridge ports per hashed ``StationName``. A count above one is a hash collision, an address that one port
+    /// lists twice, or a duplicate that validation reports.
     private var stations = FingerprintCounts()
     /// Names of ports that are linked to other virtual ports, by device: few, where a device has many.
     private var links = NamedTable<Set<String>>()
@@ -34,23 +34,19 @@ package struct PortTable: Sendable, Equatable {
         var mac = MACAddress.zero
 
         /// The key in the station index.
-        var fingerprint: UInt64 {
-            StationName.fingerprint(
-                stableHash(bridge.tenant) &* 31 &+ stableHash(bridge.name), vlan, mac, address)
+        var fingerprint: UInt64 { StationName.fingerprint(StationName.hash(bridge, vlan), mac, address) }
+
+        static func hash(_ bridge: DevicePath, _ vlan: UInt16) -> NameHash {
+            var hash = NameHash(seed: Int(vlan))
+            bridge.add(to: &hash)
+            return hash
         }
 
-        /// - Parameter bridge: a hash of the bridge's name.
-        static func fingerprint(_ bridge: UInt64, _ vlan: UInt16, _ mac: MACAddress, _ address: IPAddress?) -> UInt64 {
-            var hash = bridge
-            func add(_ word: UInt64) {
-                hash = (hash ^ word) &* 0x9e37_79b9_7f4a_7c15
-                hash ^= hash >> 32
-            }
-            add(UInt64(vlan))
-            add(mac.bits)
-            add(address?.high ?? 1)
-            add(address?.low ?? 1)
-            return hash
+        /// - Parameter network: the ``hash(_:_:)`` of bridge and VLAN.
+        static func fingerprint(_ network: NameHash, _ mac: MACAddress, _ address: IPAddress?) -> UInt64 {
+            var hash = network
+            hash.add(address?.high ?? 1, address?.low ?? mac.bits)
+            return UInt64(truncatingIfNeeded: hash.value)
         }
     }
 
@@ -59,67 +55,63 @@ package struct PortTable: Sendable, Equatable {
     /// Looks up a port. An uplink's daemon port is found too, although no listing includes it.
     package subscript(_ path: PortPath) -> Port? {
         get {
-            if let port = devices[path.device]?[path.name]?.port { return port }
-            return path.isDaemon ? devices[path.device]?[path.uplink.name]?.port.daemon : nil
+            if let port = devices[path.device]?[Name(path.name)]?.port { return port }
+            return path.isDaemon ? devices[path.device]?[Name(path.uplink.name)]?.port.daemon : nil
         }
         set {
             let old = self[path]
             if old == newValue { return }
             // A linked bridge port has the router port behind its link as its station.
             let peers = PortTable.peers(of: old, newValue)
-            let before = fingerprints(of: old)
-            let peersBefore = peers.map { fingerprints(of: self[$0]) }
+            let isSameStation = old?.isSameStation(as: newValue) == true
+            if !isSameStation { countStation(at: old, by: -1) }
+            for peer in peers { countStation(at: self[peer], by: -1) }
             if let old {
                 unbind(old)
                 count -= 1
             }
             if let port = newValue {
-                devices[path.device, default: [:]][path.name] = port.storage
+                devices[path.device, default: [:]][Name(path.name)] = port.storage
                 bind(port)
                 count += 1
             } else {
-                devices[path.device]?[path.name] = nil
+                devices[path.device]?[Name(path.name)] = nil
                 if devices[path.device]?.isEmpty == true { devices[path.device] = nil }
             }
             if old?.isLinked != newValue?.isLinked { link(path, newValue?.isLinked == true) }
             if old?.services != newValue?.services || old?.vlan != newValue?.vlan {
                 served.replace(path, old, newValue)
             }
-            count(before, fingerprints(of: newValue))
-            for (peer, before) in zip(peers, peersBefore) { count(before, fingerprints(of: self[peer])) }
+            if !isSameStation { countStation(at: newValue, by: 1) }
+            for peer in peers { countStation(at: self[peer], by: 1) }
         }
     }
 
-    private mutating func count(_ before: [UInt64], _ after: [UInt64]) {
-        for name in before where !after.contains(name) { stations.remove(name) }
-        for name in after where !before.contains(name) { stations.add(name) }
+    /// Adds the names of the station at a port to the index, or removes them.
+    private mutating func countStation(at port: Port?, by step: Int) {
+        guard let port, let (station, vlan) = station(of: port) else { return }
+        PortTable.forEachFingerprint(port.path.device, vlan, station) {
+            if step > 0 { stations.add($0) } else { stations.remove($0) }
+        }
     }
 
-    /// Ports that a port was linked to, or is.
+    /// Other ports that a port was linked to, or is.
     private static func peers(of old: Port?, _ new: Port?) -> [PortPath] {
         var peers: [PortPath] = []
-        if case .peer(let other)? = old?.attachment { peers.append(other) }
-        if case .peer(let other)? = new?.attachment, !peers.contains(other) { peers.append(other) }
+        if let other = old?.peer, other != old?.path { peers.append(other) }
+        if let other = new?.peer, other != new?.path, !peers.contains(other) { peers.append(other) }
         return peers
     }
 
-    private func fingerprints(of port: Port?) -> [UInt64] {
-        guard let port, port.kind == .bridge, case .access(let vlan) = port.vlan else { return [] }
-        guard case .peer = port.attachment else { return PortTable.fingerprints(port.path.device, vlan, port) }
-        return station(of: port).map { PortTable.fingerprints(port.path.device, vlan, $0.station) } ?? []
-    }
-
-    private static func fingerprints(_ bridge: DevicePath, _ vlan: UInt16, _ station: Port) -> [UInt64] {
-        let base = stableHash(bridge.tenant) &* 31 &+ stableHash(bridge.name)
-        var names: [UInt64] = []
-        names.reserveCapacity(2 + station.addresses.count)
-        func add(_ name: UInt64) { if !names.contains(name) { names.append(name) } }
-        add(StationName.fingerprint(base, vlan, station.mac, nil))
-        for address in station.addresses { add(StationName.fingerprint(base, vlan, .zero, address.address)) }
+    private static func forEachFingerprint(
+        _ bridge: DevicePath, _ vlan: UInt16, _ station: Port, _ body: (UInt64) -> Void
+    ) {
+        let network = StationName.hash(bridge, vlan)
+        body(StationName.fingerprint(network, station.mac, nil))
+        for address in station.addresses { body(StationName.fingerprint(network, .zero, address.address)) }
         if station.kind == .router {
-            add(StationName.fingerprint(base, vlan, .zero, IPAddress(IPv6Address.linkLocal(for: station.mac))))
+            body(StationName.fingerprint(network, .zero, IPAddress(IPv6Address.linkLocal(for: station.mac))))
         }
-        return names
     }
 
     /// The station at a bridge port: the linked router port, or else the machine. Trunks and links between bridges
@@ -149,7 +141,12 @@ package struct PortTable: Sendable, Equatable {
     }
 
     /// Whether another port seems to have the MAC or an address of a port's station; hashes may clash.
-    func mayShareNames(_ port: Port) -> Bool { fingerprints(of: port).contains { stations[$0] > 1 } }
+    func mayShareNames(_ port: Port) -> Bool {
+        guard let (station, vlan) = station(of: port) else { return false }
+        var isShared = false
+        PortTable.forEachFingerprint(port.path.device, vlan, station) { if stations[$0] > 1 { isShared = true } }
+        return isShared
+    }
 
     /// Whether more than one port seems to have a MAC or an address; hashes may clash.
     func mayBeShared(_ name: StationName) -> Bool { stations[name.fingerprint] > 1 }
@@ -242,7 +239,7 @@ package struct PortTable: Sendable, Equatable {
             // Trees of the same names have the same order, so ports that are only replaced need no lookup.
             var (others, kept) = (new.values.makeIterator(), 0)
             for box in old.values {
-                let counterpart = others.next() === box ? box : new[box.port.path.name]
+                let counterpart = others.next() === box ? box : new[Name(box.port.path.name)]
                 if counterpart != nil { kept += 1 }
                 if counterpart != box { changed.insert(box.port.path) }
             }
@@ -258,4 +255,11 @@ package struct PortTable: Sendable, Equatable {
 
 extension Port {
     fileprivate var isLinked: Bool { if case .peer = attachment { true } else { false } }
+
+    /// A quick test for two versions of a port that leave the station index as it is.
+    fileprivate func isSameStation(as other: Port?) -> Bool {
+        guard let other else { return false }
+        return mac == other.mac && addresses == other.addresses && vlan == other.vlan && kind == other.kind
+            && !isLinked && !other.isLinked
+    }
 }

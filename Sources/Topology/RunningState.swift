@@ -81,7 +81,9 @@ extension TopologyObject {
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)
-            content = port
+            // The log assigns the same key. This saves each node a copy of the port.
+            port.tunnelKey = old.tunnelKey
+            self = TopologyObject(port)
         } else if var pool = self.as(Pool.self), let old = current?.as(Pool.self) {
             pool.appliedStates = old.appliedStates
             content = pool

@@ -21,6 +21,7 @@ public struct ByteWriter: Sendable {
     /// A number of fixed size.
     @inlinable
     public mutating func number<Number: FixedWidthInteger & UnsignedInteger & BitwiseCopyable>(_ value: Number) {
+        if Number.bitWidth == 8 { return out.append(UInt8(truncatingIfNeeded: value)) }
         withUnsafeBytes(of: value.bigEndian) { out.append(contentsOf: $0) }
     }
 

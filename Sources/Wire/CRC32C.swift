@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The Castagnoli CRC (RFC 3720 appendix B.4), computed with a table.
+/// The Castagnoli CRC (RFC 3720 appendix B.4), computed with tables, four bytes at a time.
 public struct CRC32C: Sendable {
-    private static let table: [UInt32] = (0..<256).map { index in
-        (0..<8).reduce(UInt32(index)) { crc, _ in crc & 1 == 1 ? crc >> 1 ^ 0x82f6_3b78 : crc >> 1 }
+    /// At `256 * n + byte`: the CRC of a byte that n zeros follow.
+    private static let table: [UInt32] = (0..<1024).map { (index: UInt32) in
+        let (zeros, byte) = index.quotientAndRemainder(dividingBy: 256)
+        var crc = byte
+        for _ in 0..<8 * (zeros + 1) { crc = crc & 1 == 1 ? crc >> 1 ^ 0x82f6_3b78 : crc >> 1 }
+        return crc
     }
     private var state: UInt32
 
@@ -12,9 +16,17 @@ public struct CRC32C: Sendable {
 
     /// Adds bytes. Not generic: other modules would run it unspecialized, which takes ten times as long.
     public mutating func add(_ bytes: UnsafeRawBufferPointer) {
-        var state = state
+        var (state, at) = (state, 0)
         CRC32C.table.withUnsafeBufferPointer { table in
-            for byte in bytes { state = state >> 8 ^ table[Int(UInt8(truncatingIfNeeded: state) ^ byte)] }
+            while at + 4 <= bytes.count {
+                let word = state ^ UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: at, as: UInt32.self))
+                func share(_ byte: Int) -> UInt32 {
+                    table[256 * (3 - byte) + Int(UInt8(truncatingIfNeeded: word >> (8 * byte)))]
+                }
+                state = share(0) ^ share(1) ^ share(2) ^ share(3)
+                at += 4
+            }
+            for byte in bytes[at...] { state = state >> 8 ^ table[Int(UInt8(truncatingIfNeeded: state) ^ byte)] }
         }
         self.state = state
     }

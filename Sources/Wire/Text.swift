@@ -7,9 +7,11 @@ extension String {
         withBytes { bytes in
             let separator = UInt8(ascii: separator)
             var (pieces, start) = ([String](), 0)
-            pieces.reserveCapacity(bytes.count { $0 == separator } + 1)
-            for end in 0...bytes.count where end == bytes.count || bytes[end] == separator {
-                pieces.append(String(decoding: UnsafeBufferPointer(rebasing: bytes[start..<end]), as: UTF8.self))
+            pieces.reserveCapacity(6)
+            while start <= bytes.count {
+                var end = start
+                while end < bytes.count, bytes[end] != separator { end += 1 }
+                pieces.append(String(decoding: bytes.extracting(start..<end), as: UTF8.self))
                 start = end + 1
             }
             return pieces
@@ -52,9 +54,7 @@ extension String {
     }
 
     /// Whether the text has anything but printable ASCII, or a double quote or backslash.
-    package var needsEscapes: Bool {
-        withBytes { $0.contains { $0 &- 0x20 >= 0x5f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") } }
-    }
+    package var needsEscapes: Bool { withBytes { $0.needEscapes } }
 
     @inline(__always)
     func withBytes<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
@@ -73,37 +73,10 @@ extension String {
     }
 }
 
-/// For modules that are compiled for size, where each append would be several calls.
-extension [UInt8] {
-    package mutating func append(ascii character: Unicode.Scalar) { append(UInt8(ascii: character)) }
-
-    package mutating func append(literal text: StaticString) { text.withUTF8Buffer { self += $0 } }
-
-    package mutating func append(decimal number: Int) {
-        if number < 0 { append(ascii: "-") }
-        let start = count
-        var rest = number.magnitude
-        repeat {
-            append(UInt8(ascii: "0") + UInt8(rest % 10))
-            rest /= 10
-        } while rest > 0
-        withUnsafeMutableBufferPointer { $0[start...].reverse() }
-    }
-
-    /// Appends a text with spaces for its control characters.
-    package mutating func append(line text: String) {
-        let start = count
-        text.withBytes { self += $0 }
-        withUnsafeMutableBufferPointer { for at in start..<$0.count { $0[at] = Swift.max($0[at], 0x20) } }
-    }
-
-    /// Appends a text in double quotes, unless it ``Swift/String/needsEscapes``.
-    package mutating func append(quotingPlain text: String) -> Bool {
-        if text.needsEscapes { return false }
-        append(ascii: "\"")
-        text.withBytes { self += $0 }
-        append(ascii: "\"")
-        return true
+extension UnsafeBufferPointer<UInt8> {
+    /// See ``Swift/String/needsEscapes``.
+    var needEscapes: Bool {
+        contains { $0 &- 0x20 >= 0x5f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") }
     }
 }
 

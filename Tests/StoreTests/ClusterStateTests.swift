@@ -149,16 +149,23 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
         let seed = SeededRandom.seed
         var changes = Changes(random: SeededRandom(seed: seed))
         var state = ClusterState()
-        var rows: [RowKey: [UInt8]] = [:]
-        for index in UInt64(1)...1500 {
-            for row in try state.apply(entry(index, changes.next(state))).rows { rows[row.key] = row.bytes }
+        let scratch = try Scratch()
+        let store = try StateStore(path: scratch.path + "/state.db")
+        var pending = PendingRows()
+        for index in UInt64(1)...3000 {
+            var transaction = changes.next(state)
+            // More clients than sessions are kept for. The names of some begin with those of others.
+            if index % 2 == 0 { transaction.session = .init(client: index / 2, serial: 1, floor: 1) }
+            pending.note(try state.apply(entry(index, transaction)))
+            guard Int.random(in: 0..<150, using: &changes.random) == 0 || index == 3000 else { continue }
+            try store.write(pending, of: state)
+            pending = PendingRows()
+            let copy = try store.load()
+            #expect(copy.digest == state.digest && copy.rowKeys == state.rowKeys, "seed \(seed) \(index)")
+            // The copy knows the hashes of its rows too.
+            state = copy
         }
-        // The store writes this one with every batch.
-        rows[.counters] = state.row(.counters)
-        var copy = ClusterState()
-        for (key, bytes) in rows { try copy.take(code: key.code, bytes) }
-        #expect(copy.digest == state.digest, "seed \(seed)")
-        #expect(Set(rows.keys) == Set(state.rowKeys.filter { $0 != .meta }), "seed \(seed)")
+        #expect(state.sessions.clients.count == SessionTable.limit)
     }
 
     @Test func `what a change may have made wrong is all that is wrong`() throws {

@@ -125,5 +125,12 @@ import Wire
         var crc = CRC32C()
         crc.add(Array("123456789".utf8))
         #expect(crc.value == 0xe306_9283)
+        // RFC 3720 appendix B.4, cut at each place.
+        for cut in UInt8(0)...32 {
+            var crc = CRC32C()
+            crc.add(Array(0..<cut))
+            crc.add(Array(cut..<32))
+            #expect(crc.value == 0x46dd_794e)
+        }
     }
 }

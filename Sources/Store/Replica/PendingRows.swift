@@ -4,18 +4,24 @@
 struct PendingRows {
     /// `nil`: the row is to be deleted.
     private(set) var rows: [RowKey: [UInt8]?] = [:]
-    /// Whether the database may have an answer that is to be written, too.
-    private var replacesAnswers = false
+    /// Clients whose session is to be written afresh, with its answers. Most answers are dropped within milliseconds, and never
+    /// reach the database.
+    private(set) var sessions: Set<UInt64> = []
+    /// The client that was added to ``sessions`` last. Most entries have the same one as the entry before.
+    private var lastSession: UInt64 = 0
 
-    /// Answers never change, and most are forgotten within milliseconds. The database needn't hear of those.
-    mutating func note(_ row: Applied.Row) {
-        guard case .answer = row.key else { return rows[row.key] = .some(row.bytes) }
-        if row.bytes == nil, !replacesAnswers, rows.removeValue(forKey: row.key) != nil { return }
-        if rows.updateValue(row.bytes, forKey: row.key) != nil { replacesAnswers = true }
+    mutating func note(_ applied: Applied) {
+        for row in applied.rows { rows.updateValue(row.bytes, forKey: row.key) }
+        if let client = applied.session?.client, client != 0, client != lastSession {
+            sessions.insert(client)
+            lastSession = client
+        }
+        if let client = applied.droppedSession { sessions.insert(client) }
     }
 
     mutating func removeAll() {
         rows.removeAll(keepingCapacity: true)
-        replacesAnswers = false
+        sessions.removeAll(keepingCapacity: true)
+        lastSession = 0
     }
 }

@@ -80,15 +80,28 @@ extension Replica {
         _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition] = [],
         timeout: TimeAmount = .seconds(5)
     ) async throws -> Outcome {
-        let answer = try await submitOnce(operations, preconditions, timeout)
-        // The cluster had forgotten the session, so nothing was done. Try once more with a new session.
-        guard case .failed(.sessionExpired, _) = answer.outcome, answer.isOnlyTry else { return answer.outcome }
-        return try await submitOnce(operations, preconditions, timeout).outcome
+        var isRepeated = false
+        while true {
+            let (serial, slot, mustRing) = try post(operations, preconditions, timeout)
+            defer { forget(serial) }
+            if mustRing {
+                // Other tasks that are ready to submit join the same round.
+                await Task.yield()
+                if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } }
+            }
+            let answer = try await slot.take()
+            guard case .failed(.sessionExpired, _) = answer.outcome, answer.isOnlyTry, !isRepeated else {
+                return answer.outcome
+            }
+            // The cluster had forgotten the session, so nothing was done. Try once more with a new session.
+            isRepeated = true
+        }
     }
 
-    private func submitOnce(
+    /// Puts a change into the ``inbox``. The caller has to ``forget(_:)`` its serial afterwards.
+    private func post(
         _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition], _ timeout: TimeAmount
-    ) async throws -> Answer {
+    ) throws -> (serial: UInt64, answer: AnswerSlot, mustRing: Bool) {
         let (session, isFull) = serials.withLock { serials -> (Transaction.SessionID, Bool) in
             let serial = serials.next
             guard serials.outstanding.count < StoreLimits.submissions else {
@@ -122,13 +135,7 @@ extension Replica {
         let answer = AnswerSlot()
         answers.withLock { $0[session.serial] = answer }
         let submission = Submission(serial: session.serial, bytes: bytes, answer: answer, deadline: .now() + timeout)
-        if inbox.withLock({ $0.add(submission) }) {
-            // Other tasks that are ready to submit join the same round.
-            await Task.yield()
-            if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } }
-        }
-        defer { forget(session.serial) }
-        return try await answer.take()
+        return (session.serial, answer, inbox.withLock { $0.add(submission) })
     }
 
     /// Whether a session belongs to this run.
@@ -137,14 +144,9 @@ extension Replica {
     private func forget(_ serial: UInt64) {
         answers.withLock { $0[serial] = nil }
         serials.withLock { serials in
-            var low = 0
-            var high = serials.outstanding.count
-            while low < high {
-                let middle = (low + high) / 2
-                if serials.outstanding[middle] < serial { low = middle + 1 } else { high = middle }
-            }
-            if low < serials.outstanding.count, serials.outstanding[low] == serial {
-                serials.outstanding.remove(at: low)
+            let at = serials.outstanding.indices.partitionPoint { serials.outstanding[$0] < serial }
+            if at < serials.outstanding.count, serials.outstanding[at] == serial {
+                serials.outstanding.remove(at: at)
             }
         }
     }

@@ -128,7 +128,7 @@ final class StateApplier: Sendable {
                 }
                 // Either a new reader sees this index, or `done` sees the reader.
                 appliedIndex.store(entry.index, ordering: .sequentiallyConsistent)
-                for row in result.rows { store.dirty.note(row) }
+                store.dirty.note(result)
                 if !result.objects.isEmpty {
                     changes.append(HistoryEntry(revision: entry.index, changes: result.objects))
                 }
@@ -155,7 +155,7 @@ final class StateApplier: Sendable {
         let state = self.state
         guard !store.dirty.rows.isEmpty || state.applied.index > store.flushed else { return }
         do throws(StoreError) {
-            try store.store.write(store.dirty.rows, of: state)
+            try store.store.write(store.dirty, of: state)
             store.dirty.removeAll()
             store.flushed = state.applied.index
             guard
@@ -196,7 +196,7 @@ final class StateApplier: Sendable {
     /// Writes everything durably and closes the file, for an orderly shutdown.
     func finish() {
         thread.add { [self] in
-            try? store.store.write(store.dirty.rows, of: state)
+            try? store.store.write(store.dirty, of: state)
             store.dirty.removeAll()
             try? store.store.makeDurable()
             store.close()

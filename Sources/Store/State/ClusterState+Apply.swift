@@ -12,8 +12,10 @@ package struct Applied: Sendable {
     package var outcome: Outcome?
     /// Objects of the topology that changed, in order.
     package var objects: [HistoryEntry.Change] = []
-    /// Rows to write or to delete. The last entry for a key wins.
+    /// Rows to write or to delete, except those of sessions. The last entry for a key wins.
     var rows: [Row] = []
+    /// The client whose session made room for a new one.
+    var droppedSession: UInt64?
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
     /// Whether block leases changed.
@@ -41,7 +43,6 @@ extension ClusterState {
             throw MalformedBytes("entry \(entry.index) behind entry \(self.applied.index)")
         }
         var applied = Applied(position: entry.position)
-        applied.rows.reserveCapacity(6)
         switch entry.content {
         case .nothing: break
         case .members(let members):
@@ -83,7 +84,7 @@ extension ClusterState {
             // A no-op returns the revision of the last change, so clients wait for that one.
             outcome = .done(topology.revision)
         }
-        note(outcome, of: transaction.session, at: index, &applied)
+        applied.droppedSession = sessions.note(outcome, of: transaction.session, at: index, &sum)
         applied.outcome = outcome
         applied.changesCluster = change.changesCluster
     }
@@ -160,12 +161,12 @@ extension ClusterState {
 
     /// Reserves an object's tunnel key.
     mutating func hold(_ object: TopologyObject?) {
-        if let key = object?.content.assignedKey { takenTunnelKeys.insert(key) }
+        if let key = object?.assignedKey { takenTunnelKeys.insert(key) }
     }
 
     /// Frees an object's tunnel key.
     private mutating func release(_ object: TopologyObject?) {
-        if let key = object?.content.assignedKey { takenTunnelKeys.remove(key) }
+        if let key = object?.assignedKey { takenTunnelKeys.remove(key) }
     }
 
     private mutating func attempt(_ transaction: Transaction, at index: LogIndex, _ change: inout Change) -> Outcome? {
@@ -218,50 +219,6 @@ extension ClusterState {
         applied.rows.append(.init(key, new))
     }
 
-    /// Keeps an answer until its client acknowledges it.
-    private mutating func note(
-        _ outcome: Outcome, of id: Transaction.SessionID, at index: LogIndex, _ applied: inout Applied
-    ) {
-        guard id.client != 0 else { return }
-        var known = sessions.clients.removeValue(forKey: id.client)
-        let (name, isNew) = (RowKey.session(id.client), known == nil)
-        var session = known.take() ?? .init(floor: 0, answers: [], used: index)
-        if !isNew { sum.subtract(StateDigest(of: ClusterState.row(id.client, session), named: name)) }
-        session.floor = max(session.floor, id.floor)
-        session.used = index
-        while let known = session.answers.first, known.serial < session.floor {
-            session.answers.removeFirst()
-            let key = RowKey.answer(id.client, known.serial)
-            sum.subtract(StateDigest(of: ClusterState.row(id.client, known.serial, known.outcome), named: key))
-            applied.rows.append(.init(key, nil))
-        }
-        session.answers.insert((id.serial, outcome), at: session.place(of: id.serial))
-        sessions.clients[id.client] = session
-        let key = RowKey.answer(id.client, id.serial)
-        let bytes = ClusterState.row(id.client, id.serial, outcome)
-        sum.add(StateDigest(of: bytes, named: key))
-        applied.rows.append(.init(key, bytes))
-        let row = ClusterState.row(id.client, session)
-        sum.add(StateDigest(of: row, named: name))
-        applied.rows.append(.init(name, row))
-        if isNew { forgetOldest(&applied) }
-    }
-
-    private mutating func forgetOldest(_ applied: inout Applied) {
-        guard sessions.clients.count > SessionTable.limit,
-            let oldest = sessions.clients.min(by: { ($0.value.used, $0.key) < ($1.value.used, $1.key) })?.key,
-            let session = sessions.clients[oldest]
-        else { return }
-        for answer in session.answers {
-            let key = RowKey.answer(oldest, answer.serial)
-            sum.subtract(StateDigest(of: ClusterState.row(oldest, answer.serial, answer.outcome), named: key))
-            applied.rows.append(.init(key, nil))
-        }
-        let bytes = row(.session(oldest))
-        sessions.clients[oldest] = nil
-        swap(.session(oldest), bytes, &applied)
-    }
-
     private func check(_ condition: Transaction.Precondition) -> Outcome? {
         switch condition {
         case .topology(let revision):
@@ -305,9 +262,9 @@ extension ClusterState {
         let before = topology[key]
         var object = object
         if let rival = topology.rival(of: key) { return taken(key, rival.name) }
-        if object.content.assignedKey != nil {
-            guard let assigned = before?.content.assignedKey ?? takeTunnelKey() else { return noTunnelKey(key) }
-            object.content.assignedKey = assigned
+        if object.assignedKey != nil {
+            guard let assigned = before?.assignedKey ?? takeTunnelKey() else { return noTunnelKey(key) }
+            object.assignedKey = assigned
         }
         set(key, object, before, &change)
         return nil

@@ -117,7 +117,7 @@ extension ClusterState {
             guard let key = keys[name] else { return nil }
             out.key(key)
         case .session(let client):
-            return sessions.clients[client].map { ClusterState.row(client, $0) }
+            return sessions.clients[client].map { ClusterState.row(client, floor: $0.floor, used: $0.used) }
         case .answer(let client, let serial):
             guard let outcome = sessions.answer(client, serial) else { return nil }
             return ClusterState.row(client, serial, outcome)
@@ -135,12 +135,12 @@ extension ClusterState {
         return out.bytes
     }
 
-    static func row(_ client: UInt64, _ session: SessionTable.Session) -> [UInt8] {
+    static func row(_ client: UInt64, floor: UInt64, used: LogIndex) -> [UInt8] {
         var out = ByteWriter()
         out.number(rowFormat)
         out.number(client)
-        out.count(session.floor)
-        out.count(session.used)
+        out.count(floor)
+        out.count(used)
         return out.bytes
     }
 
@@ -239,12 +239,13 @@ extension ClusterState {
             key = .key(access.name)
         case 9:
             let client: UInt64 = try reader.number()
-            var session = sessions.clients[client] ?? .init(floor: 0, answers: [], used: 0)
-            (session.floor, session.used) = (try reader.longCount(), try reader.longCount())
-            sessions.clients[client] = session
+            var session = sessions.clients[client] ?? .init()
             key = .session(client)
+            (session.floor, session.used) = (try reader.longCount(), try reader.longCount())
+            session.hash = StateDigest(of: bytes, named: key)
+            sessions.clients[client] = session
         case 10: key = .lease(try takeLease(&reader))
-        case 11: key = try takeAnswer(&reader)
+        case 11: key = try takeAnswer(&reader, of: bytes)
         case 12:
             let secret = try reader.stateKey()
             stateKeys[secret.number] = secret
@@ -255,12 +256,13 @@ extension ClusterState {
         if key.isInSum { sum.add(StateDigest(of: bytes, named: key)) }
     }
 
-    private mutating func takeAnswer(_ reader: inout ByteReader) throws(MalformedBytes) -> RowKey {
+    private mutating func takeAnswer(_ reader: inout ByteReader, of row: [UInt8]) throws(MalformedBytes) -> RowKey {
         let client: UInt64 = try reader.number()
         let serial = try reader.longCount()
         let outcome = try reader.outcome()
-        var session = sessions.clients[client] ?? .init(floor: 0, answers: [], used: 0)
-        session.answers.insert((serial, outcome), at: session.place(of: serial))
+        var session = sessions.clients[client] ?? .init()
+        let hash = StateDigest(of: row, named: .answer(client, serial))
+        session.answers.insert((serial, outcome, hash), at: session.place(of: serial))
         sessions.clients[client] = session
         return .answer(client, serial)
     }

@@ -75,33 +75,33 @@ package struct Transaction: Sendable, Equatable {
         case topology(UInt64)
     }
 
-    /// A single step of a transaction.
+    /// A single step of a transaction. Large cases are indirect, so that the frequent `put` is cheap to copy.
     package enum Operation: Sendable, Equatable {
         /// Creates or replaces an object. The cluster assigns its tunnel key.
         case put(TopologyObject)
         /// Deletes an object. With `cascade`, also a device's ports and the other end of a link.
-        case delete(ObjectKey, cascade: Bool)
-        case setCluster(ClusterRecord)
+        indirect case delete(ObjectKey, cascade: Bool)
+        indirect case setCluster(ClusterRecord)
         /// Adds a node that has a valid join token, with its host.
-        case join(token: String, secretHash: [UInt8], NodeRecord, Host?)
+        indirect case join(token: String, secretHash: [UInt8], NodeRecord, Host?)
         /// Adds or updates a node. An existing node keeps its role.
-        case putNode(NodeRecord)
+        indirect case putNode(NodeRecord)
         case setRole(NodeID, NodeRecord.Role)
         /// Removes a node. Its id can't join again.
         case removeNode(NodeID)
-        case putToken(JoinToken)
-        case deleteToken(String)
-        case putAuthority(AuthorityRecord)
-        case deleteAuthority(String)
+        indirect case putToken(JoinToken)
+        indirect case deleteToken(String)
+        indirect case putAuthority(AuthorityRecord)
+        indirect case deleteAuthority(String)
         /// Creates or replaces an API key.
-        case putKey(AccessKey)
-        case deleteKey(String)
+        indirect case putKey(AccessKey)
+        indirect case deleteKey(String)
         /// Leases up to `count` free blocks of a pool to a node. `blocks` is the whole pool. Fails if no block is free.
-        case lease(pool: String, blocks: Range<UInt32>, count: UInt32, NodeID)
+        indirect case lease(pool: String, blocks: Range<UInt32>, count: UInt32, NodeID)
         /// Creates or replaces a key for flow state.
-        case putStateKey(StateKeyRecord)
+        indirect case putStateKey(StateKeyRecord)
         case deleteStateKey(UInt8)
-        case release(pool: String, [UInt32], NodeID)
+        indirect case release(pool: String, [UInt32], NodeID)
         /// Finishes an upgrade: commands up to this format can be logged afterwards.
         case setFormat(UInt8)
     }

@@ -59,7 +59,7 @@ package struct TopologyDifference: Sendable, Equatable {
     }
 
     private mutating func add(_ key: ObjectKey, _ before: TopologyObject?, _ after: TopologyObject?) {
-        if key.kind == Port.kind { return add(key.portPath, before?.as(), after?.as()) }
+        if key.kind == Port.kind { return add(key.portPath, before?.as(Port.self), after?.as(Port.self)) }
         if key.kind == Router.kind {
             var (old, new) = (before?.as(Router.self), after?.as(Router.self))
             let changed = Set(old?.routes ?? []).symmetricDifference(new?.routes ?? [])

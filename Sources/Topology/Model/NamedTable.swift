@@ -3,25 +3,26 @@ import HashTreeCollections
 
 /// Tenant objects by name. A change copies a few tree nodes, and comparisons skip shared storage.
 package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
-    private var tenants = TreeDictionary<String, TreeDictionary<String, Shared>>()
+    private var tenants = TreeDictionary<Name, TreeDictionary<Name, Shared>>()
 
     package init() {}
 
     package subscript(_ path: DevicePath) -> Value? {
-        get { tenants[path.tenant]?[path.name]?.as(Value.self) }
+        get { tenants[Name(path.tenant)]?[Name(path.name)]?.as(Value.self) }
         set {
             if let newValue {
-                tenants[path.tenant, default: [:]][path.name] = SharedValue(newValue)
+                tenants[Name(path.tenant), default: [:]][Name(path.name)] = SharedValue(newValue)
             } else {
-                tenants[path.tenant]?[path.name] = nil
-                if tenants[path.tenant]?.isEmpty == true { tenants[path.tenant] = nil }
+                tenants[Name(path.tenant)]?[Name(path.name)] = nil
+                if tenants[Name(path.tenant)]?.isEmpty == true { tenants[Name(path.tenant)] = nil }
             }
         }
     }
 
     /// All names, unordered.
     package var keys: some Sequence<DevicePath> {
-        tenants.lazy.flatMap { tenant, things in things.keys.lazy.map { DevicePath(tenant: tenant, name: $0) } }
+        tenants.lazy.flatMap { tenant, things in things.keys.lazy.map { DevicePath(tenant: tenant.text, name: $0.text) }
+        }
     }
 
     /// Everything, unordered.
@@ -32,7 +33,7 @@ package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
 
     /// A tenant's values, unordered.
     package func values(of tenant: String) -> some Sequence<Value> {
-        (tenants[tenant] ?? [:]).values.lazy.map { $0.as(Value.self) }
+        (tenants[Name(tenant)] ?? [:]).values.lazy.map { $0.as(Value.self) }
     }
 
     package var isEmpty: Bool { tenants.isEmpty }
@@ -44,8 +45,10 @@ package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
         for tenant in Set(tenants.keys).union(other.tenants.keys) {
             let (old, new) = (tenants[tenant] ?? [:], other.tenants[tenant] ?? [:])
             if old == new { continue }
-            for (name, value) in old where new[name] != value { changed.insert(.init(tenant: tenant, name: name)) }
-            for name in new.keys where old[name] == nil { changed.insert(.init(tenant: tenant, name: name)) }
+            for (name, value) in old where new[name] != value {
+                changed.insert(.init(tenant: tenant.text, name: name.text))
+            }
+            for name in new.keys where old[name] == nil { changed.insert(.init(tenant: tenant.text, name: name.text)) }
         }
         return changed
     }

@@ -4,14 +4,16 @@ import Wire
 
 /// The kind and name of an object.
 package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertible {
-    package let kind: ObjectKind
-    /// The name's parts; those that the kind doesn't have are empty.
-    private let first: String
-    private let second: String
-    private let third: String
+    /// Kinds are never freed. Counting references to them would make all threads write to the same memory.
+    package unowned(unsafe) let kind: ObjectKind
+    /// The name's parts, from the tenant's place on; those that the kind doesn't have are empty.
+    let portPath: PortPath
+    private var first: String { portPath.device.tenant }
+    private var second: String { portPath.device.name }
+    private var third: String { portPath.name }
 
     init(_ kind: ObjectKind, parts first: String, _ second: String = "", _ third: String = "") {
-        (self.kind, self.first, self.second, self.third) = (kind, first, second, third)
+        (self.kind, portPath) = (kind, PortPath(device: DevicePath(tenant: first, name: second), name: third))
     }
 
     package init(_ kind: ObjectKind, _ path: DevicePath) { self.init(kind, parts: path.tenant, path.name) }
@@ -40,8 +42,7 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     /// `nil` for objects of operators.
     package var tenant: String? { kind.naming == .plain ? nil : first }
     /// The path of a tenant's object, or of a port's device.
-    package var path: DevicePath { DevicePath(tenant: first, name: second) }
-    var portPath: PortPath { PortPath(device: path, name: third) }
+    package var path: DevicePath { portPath.device }
 
     /// As in `port acme/web/vm1`.
     package var description: String { "\(kind.words) \(name)" }
@@ -50,6 +51,18 @@ package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertibl
     var isLabeledByName: Bool { (kind.naming != .ofTenant || kind.layout == .devices) && kind.layout != .inTenant }
 
     package static func < (a: ObjectKey, b: ObjectKey) -> Bool {
-        (a.kind.rank, a.first, a.second, a.third) < (b.kind.rank, b.first, b.second, b.third)
+        a.kind.rank == b.kind.rank ? a.portPath < b.portPath : a.kind.rank < b.kind.rank
     }
+}
+
+extension ObjectKey: NameKey {
+    package static func == (a: ObjectKey, b: ObjectKey) -> Bool { a.kind === b.kind && a.portPath == b.portPath }
+
+    func add(to hash: inout NameHash) {
+        hash.add(UInt64(kind.code), 0)
+        portPath.add(to: &hash)
+    }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
+    package func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
 }

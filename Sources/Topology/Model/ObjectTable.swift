@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// Access to the property of ``Topology`` that keeps the objects of one kind.
-struct ObjectTable: @unchecked Sendable {  // The closures capture only key paths.
-    let get: (Topology, ObjectKey) -> (any ObjectType)?
+final class ObjectTable: @unchecked Sendable {  // The closures capture only key paths.
+    let get: (Topology, ObjectKey) -> TopologyObject?
     let set: (inout Topology, ObjectKey, TopologyObject?) -> Void
     let keys: (Topology) -> [ObjectKey]
     /// Keys of the objects that differ between two topologies.
     let changes: (Topology, Topology) -> [ObjectKey]
-}
 
-extension ObjectTable {
     init<T: TenantObject>(_ path: WritableKeyPath<Topology, NamedTable<T>>) {
-        get = { $0[keyPath: path][$1.path] }
+        get = { $0[keyPath: path][$1.path].map { TopologyObject($0) } }
         set = { $0[keyPath: path][$1.path] = $2?.as() }
         keys = { $0[keyPath: path].keys.map { ObjectKey(T.kind, $0) } }
         changes = { $0[keyPath: path].changes(to: $1[keyPath: path]).map { ObjectKey(T.kind, $0) } }
     }
 
     init<Name, T: ObjectType>(_ path: WritableKeyPath<Topology, [Name: T]>, by name: @escaping (ObjectKey) -> Name) {
-        get = { $0[keyPath: path][name($1)] }
+        get = { $0[keyPath: path][name($1)].map { TopologyObject($0) } }
         set = { $0[keyPath: path][name($1)] = $2?.as() }
         keys = { $0[keyPath: path].values.map { $0.key } }
         changes = { old, new in
@@ -31,10 +29,14 @@ extension ObjectTable {
         }
     }
 
-    static let ports = ObjectTable(
-        get: { $0.ports[$1.portPath] }, set: { $0.ports[$1.portPath] = $2?.as() },
-        keys: { $0.ports.keys.map(ObjectKey.port) },
-        changes: { $0.ports.changes(to: $1.ports).map(ObjectKey.port) })
+    static let ports = ObjectTable()
+
+    private init() {
+        get = { $0.ports[$1.portPath].map { TopologyObject($0) } }
+        set = { $0.ports[$1.portPath] = $2?.as(Port.self) }
+        keys = { $0.ports.keys.map(ObjectKey.port) }
+        changes = { $0.ports.changes(to: $1.ports).map(ObjectKey.port) }
+    }
 }
 
 extension Topology {
@@ -42,7 +44,7 @@ extension Topology {
     package subscript(_ key: ObjectKey) -> TopologyObject? {
         get {
             guard let table = key.kind.table else { return objects[key.kind]?[key.path] }
-            return table.get(self, key).map(TopologyObject.init)
+            return table.get(self, key)
         }
         set {
             if let table = key.kind.table { return table.set(&self, key, newValue) }

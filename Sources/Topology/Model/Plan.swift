@@ -49,7 +49,7 @@ package struct Plan: Sendable, Equatable {
         for key in wanted.keys where isMeant(key) {
             guard var after = wanted[key] else { continue }
             let before = current[key]
-            after.content.assignedKey = before?.content.assignedKey ?? 0
+            after.assignedKey = before?.assignedKey ?? 0
             after.keepSecrets(of: before)
             running?.merge(before, into: &after, isRecorded: isRecorded)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {

@@ -14,7 +14,7 @@ extension TopologyObject {
 
     /// The oldest command format that can hold the object.
     package var commandFormat: UInt8 {
-        let frozen = kind.layoutType.map { frozenFormat($0) } ?? 0
+        let frozen = self.as(Port.self)?.format ?? kind.layoutType.map { frozenFormat($0) } ?? 0
         return max(
             frozen > 13 ? Self.recordFormat : 1, kind.since, laterFields.map { kind.type.keys.format(of: $0) } ?? 0)
     }
@@ -38,20 +38,26 @@ extension TopologyObject {
             }
             return members.isEmpty && isFrozen ? nil : Value(.object(members))
         }
-        return content.isPlain && kind.areLaterFieldsRare ? nil : collect(content)
+        return isPlain && kind.areLaterFieldsRare ? nil : collect(content)
     }
 
     package func encode(_ out: inout ByteWriter) {
-        func encodeFrozen<T: FrozenLayout>(_: T.Type) {
-            guard let object = self.as(T.self) else { return }
+        func encodeFrozen(_ object: some FrozenLayout) {
             let format = object.format
             out.number(format)
             object.encode(&out, format: format)
         }
+        func encodeFrozen<T: FrozenLayout>(as _: T.Type) { if let object = self.as(T.self) { encodeFrozen(object) } }
         let (kind, later) = (kind, laterFields)
         out.number(kind.code)
         if later != nil { out.number(Self.declaredFormat) }
-        if let type = kind.layoutType { encodeFrozen(type) } else { out.text(key.name) }
+        if let port = self.as(Port.self) {
+            encodeFrozen(port)
+        } else if let type = kind.layoutType {
+            encodeFrozen(as: type)
+        } else {
+            out.text(key.name)
+        }
         later?.encode(&out)
     }
 
@@ -64,10 +70,12 @@ extension TopologyObject {
         guard type.map({ (1...$0.newestFormat).contains(format) }) ?? hasLaterFields else {
             throw MalformedBytes("a \(kind.name) of format \(format), which a later version wrote")
         }
-        if let type {
-            content = try type.init(from: &reader, format: format)
+        if kind == Port.kind {
+            self.init(try Port(from: &reader, format: format))
+        } else if let type {
+            self.init(try type.init(from: &reader, format: format))
         } else {
-            content = kind.type.init(try reader.key(kind))
+            self.init(kind.type.init(try reader.key(kind)))
         }
         if hasLaterFields { try content.readLaterFields(try Value(decoding: &reader)) }
     }

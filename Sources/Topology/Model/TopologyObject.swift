@@ -3,9 +3,26 @@ import Fields
 
 /// An object of any kind.
 package struct TopologyObject: Sendable, Equatable {
-    package var content: any ObjectType
+    /// Nearly all objects of a large topology are ports. Their own case spares them the calls through the protocol.
+    private enum Storage {
+        case port(Port)
+        indirect case other(any ObjectType)
+    }
+    private var storage: Storage
 
-    package init(_ content: any ObjectType) { self.content = content }
+    package init(_ port: Port) { storage = .port(port) }
+
+    package init(_ content: any ObjectType) { storage = content.as(Port.self).map { .port($0) } ?? .other(content) }
+
+    package var content: any ObjectType {
+        get {
+            switch storage {
+            case .port(let port): port
+            case .other(let content): content
+            }
+        }
+        set { self = TopologyObject(newValue) }
+    }
 
     /// Reads an object, and reports mistakes to `reading`.
     ///
@@ -23,19 +40,21 @@ package struct TopologyObject: Sendable, Equatable {
             object.read(value, Scope(reading, key.isLabeledByName ? name : key.label, path: name), besides: others)
             return object
         }
-        content = read(key.kind.type)
+        self.init(key.kind == Port.kind ? read(Port.self) : read(key.kind.type))
     }
 
-    package var key: ObjectKey { content.key }
-    package var kind: ObjectKind { type(of: content).kind }
+    package var key: ObjectKey { self.as(Port.self)?.key ?? content.key }
+    package var kind: ObjectKind { self.as(Port.self) != nil ? Port.kind : type(of: content).kind }
 
-    package func `as`<T: ObjectType>(_: T.Type = T.self) -> T? {
-        // Cheaper than a dynamic cast, and each change of an object needs several.
-        func open<Content: ObjectType>(_ content: Content) -> T? {
-            Content.self == T.self ? unsafeBitCast(content, to: T.self) : nil
-        }
-        return open(content)
+    /// See ``ObjectType/assignedKey``.
+    package var assignedKey: UInt32? {
+        get { self.as(Port.self)?.tunnelKey ?? content.assignedKey }
+        set { if newValue != assignedKey { content.assignedKey = newValue } }
     }
+
+    package func `as`(_: Port.Type) -> Port? { if case .port(let port) = storage { port } else { nil } }
+
+    package func `as`<T: ObjectType>(_: T.Type = T.self) -> T? { content.as(T.self) }
 
     /// The fields as manifests or the API have them.
     package func value(_ style: Style) -> Value {
@@ -63,7 +82,10 @@ package struct TopologyObject: Sendable, Equatable {
     /// See ``Record/hiddenSecret``.
     package var hiddenSecret: String? { mayHaveSecrets ? content.hiddenSecret : nil }
 
-    private var mayHaveSecrets: Bool { !(content.isPlain && Self.areSecretsRare[Int(kind.code) - 1]) }
+    /// See ``Record/isPlain``.
+    var isPlain: Bool { self.as(Port.self)?.isPlain ?? content.isPlain }
+
+    private var mayHaveSecrets: Bool { !(isPlain && Self.areSecretsRare[Int(kind.code) - 1]) }
     private static let areSecretsRare = ObjectKind.byCode { $0.areRare($0.fields { $0.hasSecrets }) }
 
     /// Describes a change from `old` that only operators may make; `nil` if the object's tenant may make it.
@@ -82,10 +104,18 @@ package struct TopologyObject: Sendable, Equatable {
     }
 
     package static func == (a: TopologyObject, b: TopologyObject) -> Bool {
+        if let port = a.as(Port.self) { return port == b.as(Port.self) }
         func equals<T: ObjectType>(_ object: T) -> Bool {
             guard let other = b.as(T.self) else { return false }
             return object == other
         }
         return equals(a.content)
+    }
+}
+
+extension ObjectType {
+    /// Cheaper than a dynamic cast.
+    fileprivate func `as`<T: ObjectType>(_: T.Type) -> T? {
+        Self.self == T.self ? unsafeBitCast(self, to: T.self) : nil
     }
 }
