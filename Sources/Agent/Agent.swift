@@ -193,7 +193,7 @@ package final class Agent: Sendable {
             tags.formUnion(followUplinks(&control))
             beforePorts()
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
-            let bindings = control.hasInherited ? difference.ports.union(control.problems.keys) : allBindings(control)
+            let bindings = control.hasInherited ? self.bindings(in: difference, control) : allBindings(control)
             let (unbound, coming) = releaseBindings(&control, bindings, lost: [])
             tags.formUnion(unbound.map(Tag.port))
             applySettings(control.topology, difference)
@@ -214,6 +214,16 @@ package final class Agent: Sendable {
             return adopted
         }
         for reply in adopted { _ = reply.take() }
+    }
+
+    /// The ports whose binding to this host a change may affect, and those that couldn't be bound yet.
+    private func bindings(in difference: TopologyDifference, _ control: Control) -> Set<PortPath> {
+        var paths = Set(control.problems.keys)
+        for change in difference.portChanges
+        where change.after?.interface(on: host) != nil || control.numbers[change.path] != nil {
+            paths.insert(change.path)
+        }
+        return paths
     }
 
     /// Applies a topology's lifetimes and limits of connections. Call this before reading the state of an earlier run.

@@ -24,11 +24,16 @@ extension Call {
 
     /// Reads an object that is to replace the current one, and checks that the caller may do so.
     package func object(_ key: ObjectKey, from value: Value, _ topology: Topology) throws(APIError) -> TopologyObject {
+        try object(key, from: value, replacing: topology[key], topology)
+    }
+
+    func object(_ key: ObjectKey, from value: Value, replacing old: TopologyObject?, _ topology: Topology)
+        throws(APIError) -> TopologyObject
+    {
         try mayWrite(key.tenant)
         let reading = Reading(.api)
         var object = TopologyObject(key, from: value, reading, in: topology, besides: key.kind.ignoredKeys)
         try check(reading)
-        let old = topology[key]
         object.keepSecrets(of: old)
         object.keepRecords(of: old, isMoving: try flag("moves"))
         try mayChange(key, to: object, topology)

@@ -32,6 +32,15 @@ extension ObjectKind {
         }
         return key
     }
+
+    fileprivate func key(inBodyOf call: Call) throws(APIError) -> ObjectKey {
+        let given = call.json["name"]?.text
+        guard let given, let key = ObjectKey(self, given) else {
+            throw .invalid(
+                given ?? name, "is not the name of a \(name)", "set name: \(naming.parts.joined(separator: "/"))")
+        }
+        return key
+    }
 }
 
 /// Reading and changing the topology's objects, the same for each kind.
@@ -139,13 +148,13 @@ package struct ObjectEndpoints {
         return TopologyObject(key.kind.type.init(key))
     }
 
-    private static func reply(
+    static func reply(
         _ key: ObjectKey, _ state: ClusterState, _ status: Int, _ wait: WaitAnswer? = nil, caller: Caller
     ) throws -> Reply {
         try reply(find(key, state.topology), state.version(of: key), in: state.topology, status, wait, caller)
     }
 
-    private static func reply(
+    static func reply(
         _ object: TopologyObject, _ version: ClusterState.Version?, in topology: Topology?, _ status: Int,
         _ wait: WaitAnswer?, _ caller: Caller
     ) -> Reply {
@@ -174,19 +183,23 @@ package struct ObjectEndpoints {
                     ] : []),
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [.init(status: 201, text: "Created.", schema: Schemas.object(kind))],
-            problems: [409, 422, 503], effort: .brief
-        ) { [node] call in
-            let name = call.json["name"]?.text
-            guard let name, let key = ObjectKey(kind, name) else {
-                throw APIError.invalid(
-                    name ?? kind.name, "is not the name of a \(kind.name)",
-                    "set name: \(kind.naming.parts.joined(separator: "/"))"
-                )
+            problems: [409, 422, 503], effort: .brief,
+            shortcut: shortcut { [replica = node.replica] call in
+                let key = try kind.key(inBodyOf: call)
+                return try Put(key, call, [.revision(key, 0)], status: 201, replica)
             }
+        ) { [node] call in
+            let key = try kind.key(inBodyOf: call)
             if try call.flag("assign") { return try await Task { try await createWithAddresses(key, call) }.value }
             try await node.replica.catchUp()
-            return try await ObjectEndpoints.put(key, call, [.revision(key, 0)], status: 201, node)
+            return try await Put(key, call, [.revision(key, 0)], status: 201, node.replica).reply(to: call, node)
         }
+    }
+
+    /// A leader usually has nothing to wait for before it submits a change.
+    private func shortcut(_ read: @escaping @Sendable (Call) throws -> Put) -> Endpoint.Shortcut {
+        Endpoint.Shortcut(
+            isOpen: { [replica = node.replica] in replica.isCaughtUp }, run: { try read($0).reply(by: $1) })
     }
 
     /// Walks the bridge's ports, so it must not run on the event loop.
@@ -221,12 +234,16 @@ package struct ObjectEndpoints {
             answers: [
                 .init(status: 200, text: "Saved.", schema: Schemas.object(kind)),
                 .init(status: 201, text: "Created.", schema: Schemas.object(kind)),
-            ], problems: [404, 409, 412, 422, 503], effort: .brief
+            ], problems: [404, 409, 412, 422, 503], effort: .brief,
+            shortcut: shortcut { [replica = node.replica] call in
+                let key = try kind.key(call)
+                return try Put(key, call, try ObjectEndpoints.condition(key, call), replica)
+            }
         ) { [node] call in
             let key = try kind.key(call)
             let condition = try ObjectEndpoints.condition(key, call)
             try await node.replica.catchUp()
-            return try await ObjectEndpoints.put(key, call, condition, node)
+            return try await Put(key, call, condition, node.replica).reply(to: call, node)
         }
     }
 
@@ -255,8 +272,8 @@ package struct ObjectEndpoints {
                     throw APIError.invalid(key.label, problem, "correct the patch")
                 }
                 do {
-                    return try await ObjectEndpoints.put(
-                        key, whole, wanted + [.revision(key, state.version(of: key)?.modified ?? 0)], status: 200, node)
+                    let conditions = wanted + [.revision(key, state.version(of: key)?.modified ?? 0)]
+                    return try await Put(key, whole, conditions, status: 200, node.replica).reply(to: whole, node)
                 } catch let error as APIError where error.type == "conflict" && wanted.isEmpty && attempts > 0 {
                     attempts -= 1
                 }
@@ -270,46 +287,6 @@ package struct ObjectEndpoints {
             throw APIError.badRequest("If-Match is \"\(text)\": use the revision that was read")
         }
         return [.revision(key, revision)]
-    }
-
-    /// - Parameter status: by default 201 for a new object, otherwise 200.
-    private static func put(
-        _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], status: Int? = nil,
-        _ node: any ReplicatedNode
-    ) async throws -> Reply {
-        if let name = call.json["name"]?.text, name != key.name {
-            throw APIError.invalid(key.name, "the body names \(name)", "leave name out, or use \(key.name)")
-        }
-        let (object, isNew) = try {
-            // Not kept during the change: the next ones would have to copy what they touch.
-            let (topology, isNew) = node.replica.withState { ($0.topology, $0.version(of: key) == nil) }
-            return (try call.object(key, from: call.json, topology), isNew)
-        }()
-        let status = status ?? (isNew ? 201 : 200)
-        let revision: UInt64
-        do { revision = try await submit([.put(object)], conditions, node) } catch let error as APIError {
-            // Of two ports with one interface the log blames the later by name, which may be the one that has it.
-            if error.status == 422, call.caller.tenant == nil, let place = object.as(Port.self)?.binding,
-                let holder = node.replica.state.topology.port(at: place), holder.key != key
-            {
-                throw APIError.invalid(
-                    key.name, "interface \(place.interface) on host \(place.host) is already bound to \(holder.path)",
-                    "an interface belongs to one port: selvage unbind \(holder.path) frees it")
-            }
-            // Only `If-Match` counts as a precondition; an object that already exists is a conflict.
-            if error.type == "conflict", call.ifMatch != nil {
-                throw APIError(412, error.type, error.title, error.detail, problems: error.problems)
-            }
-            throw error
-        }
-        let waited = call.query.isEmpty ? nil : try await wait(call, revision, node)
-        // Only the answer about a bridge needs other objects. A copy of the state would make the next change copy parts of it.
-        if key.kind != Bridge.kind,
-            case (let saved?, let version) = node.replica.withState({ ($0.topology[key], $0.version(of: key)) })
-        {
-            return reply(saved, version, in: nil, status, waited, call.caller)
-        }
-        return try reply(key, node.replica.state, status, waited, caller: call.caller)
     }
 
     /// Describes a refused deletion by the object's users. The log only finds that they would name something that doesn't exist.

@@ -157,15 +157,26 @@ private final class AcceptedRequest: PendingRequest {
     }
 
     func effort(bytes: Int) -> Effort {
-        bytes > 64 << 10 ? .long : bytes > 4096 ? .usual : route.endpoint.effort
+        if bytes > 4096 { return bytes > 64 << 10 ? .long : .usual }
+        return call.query.isEmpty && route.endpoint.shortcut?.isOpen() == true ? .direct : route.endpoint.effort
+    }
+
+    func answer(_ body: ByteBuffer, by finish: @escaping Completion) {
+        do { try route.endpoint.shortcut?.run(try completed(with: body), finish) } catch {
+            finish { [error = APIError(error)] in .error(error) }
+        }
     }
 
     func answer(_ body: ByteBuffer) async -> Reply {
-        do {
-            var call = call
-            (call.body, call.json) = (body, try check(body))
-            return try await route.endpoint.handle(call)
-        } catch { return .error(APIError(error)) }
+        do { return try await route.endpoint.handle(try completed(with: body)) } catch {
+            return .error(APIError(error))
+        }
+    }
+
+    private func completed(with body: ByteBuffer) throws(APIError) -> Call {
+        var call = call
+        (call.body, call.json) = (body, try check(body))
+        return call
     }
 
     /// Checks the body against the schema in the OpenAPI document. An unknown field is an error.

@@ -14,7 +14,7 @@ extension TopologyDifference {
         for name in hosts { tags.insert(.host(name)) }
         for path in chains { tags.insert(.chain(path)) }
         for path in addressGroups { tags.insert(.addressGroup(path)) }
-        tags.formUnion(securityTags(from: old, to: new))
+        tags.formUnion(securityTags)
         tags.formUnion(serviceTags(from: old, to: new))
         if !mirrors.isEmpty { tags.formUnion(mirrorTags(from: old, to: new)) }
         if !zones.isEmpty {
@@ -42,9 +42,11 @@ extension TopologyDifference {
         for path in routersOfPools(old, new) { tags.insert(.router(path)) }
         for path in hairpinBridges(old, new) { tags.insert(.stations(bridge: .bridge(path))) }
         var seen: Set<DevicePath> = []
-        for path in ports {
+        tags.reserveCapacity(tags.count + ports.count)
+        for change in portChanges {
+            let path = change.path
             tags.insert(.port(path))
-            for case let port? in [old.ports[path], new.ports[path]] {
+            for case let port? in [change.before, change.after] {
                 // All ports of a bridge are near the same bridges.
                 if port.kind == .bridge, !seen.insert(path.device).inserted { continue }
                 if port.kind == .router {

@@ -40,7 +40,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var callers: ConnectionShares?
     private var date = (seconds: time_t(0), text: "")
     private var state = State.idle
-    private var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")
+    private var head = Framing()
     /// The part of the request's body received so far. Kept outside `state`, which is copied each time it is examined.
     private var body = ByteBuffer()
     private var certificate: Certificate?
@@ -140,7 +140,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     }
 
     private func begin(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) {
-        self.head = head
+        self.head = Framing(head)
         body = ByteBuffer()
         let request: any PendingRequest
         switch gate.admit(head) {
@@ -153,22 +153,15 @@ final class HTTPConnection: ChannelDuplexHandler {
             isLast = true
             return refuse(responder.reply(to: .tooManyConnections(owner: owner, limit: shares.limit)), context)
         }
-        if announcedLength > request.bodyLimit { return refuse(request.tooLarge, context) }
+        if self.head.announcedLength > request.bodyLimit { return refuse(request.tooLarge, context) }
         state = .reading(request)
-        if isAwaited {
+        if self.head.isAwaited {
             context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n")), promise: nil)
         }
     }
 
-    private var announcedLength: Int { head.headers.first(name: "content-length").flatMap { Int($0) } ?? 0 }
-
-    /// Whether the client waits for `100 Continue` before it sends the body.
-    private var isAwaited: Bool {
-        head.version != .http1_0 && head.headers.first(name: "expect")?.lowercased() == "100-continue"
-    }
-
     private func refuse(_ refusal: Reply, _ context: ChannelHandlerContext) {
-        if isAwaited || announcedLength > HTTPConnection.ignoredBytes {
+        if head.isAwaited || head.announcedLength > HTTPConnection.ignoredBytes {
             write(refusal, context, isEarly: true)
         } else {
             state = .ignoring(refusal, count: 0)
@@ -178,7 +171,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     private func refuse(_ error: HTTPParserError, _ context: ChannelHandlerContext) {
         if case .ending = state { return }
         // The unreadable request may follow an earlier one, whose head must not be used.
-        if case .idle = state { head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/") }
+        if case .idle = state { head = Framing() }
         write(
             responder.reply(to: error == .headerOverflow ? .headTooLarge : .malformed("\(error)")), context,
             isEarly: true)
@@ -186,16 +179,18 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     private func answer(_ request: any PendingRequest, _ context: ChannelHandlerContext) {
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        let (loop, isHead) = (context.eventLoop, head.method == .HEAD)
-        let executor: ThreadExecutor? =
-            switch request.effort(bytes: body.readableBytes) {
-            case .brief: self.executor
-            case .usual: nil
-            case .long: .bulk
-            case .endless: .watchers
-            }
+        let (loop, isHead, body) = (context.eventLoop, head.isHEAD, body)
+        self.body = ByteBuffer()
+        let executor: ThreadExecutor?
+        switch request.effort(bytes: body.readableBytes) {
+        case .direct: return answer(directly: request, body, bound)
+        case .brief: executor = self.executor
+        case .usual: executor = nil
+        case .long: executor = .bulk
+        case .endless: executor = .watchers
+        }
         state = .answering(
-            Task(executorPreference: executor) { [body] in
+            Task(executorPreference: executor) {
                 let reply = await request.answer(body)
                 guard case .stream(let produce) = reply.body else {
                     if loop.inEventLoop { return bound.value.0.write(reply, bound.value.1) }
@@ -216,6 +211,24 @@ final class HTTPConnection: ChannelDuplexHandler {
             })
     }
 
+    /// Each step queues the next one behind those of other connections. A step that runs for many in a row finds its code in the
+    /// processor's cache.
+    private func answer(
+        directly request: any PendingRequest, _ body: ByteBuffer,
+        _ bound: NIOLoopBound<(HTTPConnection, ChannelHandlerContext)>
+    ) {
+        let loop = bound.eventLoop
+        state = .answering(nil)
+        loop.execute {
+            request.answer(body) { makeReply in
+                loop.execute {
+                    let reply = makeReply()
+                    loop.execute { bound.value.0.write(reply, bound.value.1) }
+                }
+            }
+        }
+    }
+
     // MARK: - Writing
 
     /// - Parameter isEarly: whether the request is still incomplete. The rest of it is ignored, and the connection closes.
@@ -223,14 +236,14 @@ final class HTTPConnection: ChannelDuplexHandler {
         guard context.channel.isActive else { return }
         if isEarly { isLast = true }
         var out = encodeHead(reply)
-        if case .bytes(let bytes) = reply.body, head.method != .HEAD { out.writeImmutableBuffer(bytes) }
+        if case .bytes(let bytes) = reply.body, !head.isHEAD { out.writeImmutableBuffer(bytes) }
         finish(out, context, isEarly: isEarly)
     }
 
     /// Returns a buffer with room for the body.
     private func encodeHead(_ reply: Reply) -> ByteBuffer {
         if case let now = time(nil), now != date.seconds { date = (now, httpDate(now)) }
-        var (isHTTP10, size) = (head.version == .http1_0, 256)
+        var (isHTTP10, size) = (head.isHTTP10, 256)
         (isStreaming, hasResponded) = (false, true)
         switch reply.body {
         case .none: break
@@ -238,7 +251,7 @@ final class HTTPConnection: ChannelDuplexHandler {
         case .stream:
             isStreaming = true
             // A response to HEAD has no end marker.
-            if head.method == .HEAD { isHTTP10 = true }
+            if head.isHEAD { isHTTP10 = true }
             if isHTTP10 { isLast = true }
         }
         if !head.isKeepAlive { isLast = true }

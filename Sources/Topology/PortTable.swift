@@ -220,18 +220,20 @@ package struct PortTable: Sendable, Equatable {
     /// Whether they hold the same ports. The order in which ports were bound does not matter.
     package static func == (a: PortTable, b: PortTable) -> Bool { a.devices == b.devices }
 
-    /// Names of ports that are not the same in both, with those of the daemons of uplinks.
-    func changes(to other: PortTable) -> Set<PortPath> {
-        var changed = drawnChanges(to: other)
-        for path in uplinks.union(other.uplinks) where changed.contains(path) && self[path.daemon] != other[path.daemon]
-        {
-            changed.insert(path.daemon)
+    /// The ports that are not the same in both, with the daemon ports of uplinks.
+    func changes(to other: PortTable) -> [PortChange] {
+        var changes = drawnChanges(to: other)
+        if uplinks.isEmpty, other.uplinks.isEmpty { return changes }
+        for change in changes {
+            let (before, after) = (change.before?.daemon, change.after?.daemon)
+            if before != after { changes.append(PortChange(path: change.path.daemon, before: before, after: after)) }
         }
-        return changed
+        return changes
     }
 
-    private func drawnChanges(to other: PortTable) -> Set<PortPath> {
-        var changed: Set<PortPath> = []
+    private func drawnChanges(to other: PortTable) -> [PortChange] {
+        var changes: [PortChange] = []
+        func add(new port: Port) { changes.append(PortChange(path: port.path, before: nil, after: port)) }
         for (device, old) in devices {
             let new = other.devices[device] ?? [:]
             // Shared storage compares equal without a scan.
@@ -239,17 +241,21 @@ package struct PortTable: Sendable, Equatable {
             // Trees of the same names have the same order, so ports that are only replaced need no lookup.
             var (others, kept) = (new.values.makeIterator(), 0)
             for box in old.values {
-                let counterpart = others.next() === box ? box : new[Name(box.port.path.name)]
+                let next = others.next()
+                let isInStep = next === box || next?.port.path.name == box.port.path.name
+                let counterpart = isInStep ? next : new[Name(box.port.path.name)]
                 if counterpart != nil { kept += 1 }
-                if counterpart != box { changed.insert(box.port.path) }
+                if counterpart != box {
+                    changes.append(PortChange(path: box.port.path, before: box.port, after: counterpart?.port))
+                }
             }
             if kept == new.count { continue }
-            for (name, box) in new where old[name] == nil { changed.insert(box.port.path) }
+            for (name, box) in new where old[name] == nil { add(new: box.port) }
         }
         for (device, new) in other.devices where devices[device] == nil {
-            changed.formUnion(new.values.map(\.port.path))
+            for box in new.values { add(new: box.port) }
         }
-        return changed
+        return changes
     }
 }
 

@@ -65,10 +65,10 @@ extension Topology {
         let withHosts = !isOfPorts && !(change.hosts.isEmpty && change.zones.isEmpty)
         if !isOfPorts { findAffected(byObjectsOf: change, &touched, &others) }
         if withHosts { touched.formUnion(ports.vxlans) }
-        for path in change.ports {
-            guard let port = ports[path] else { continue }
+        for changed in change.portChanges {
+            guard let port = changed.after else { continue }
             // Check every port of the segment: a conflict is reported at either of the two ports.
-            if port.segment != nil { touched.formUnion(members(ofSegmentAt: path).map(\.path)) }
+            if port.segment != nil { touched.formUnion(members(ofSegmentAt: port.path).map(\.path)) }
             if port.vxlan != nil, case .exterior(let host, _) = port.attachment {
                 touched.formUnion(ports.bound(to: host).values.joined().filter { ports[$0]?.vxlan != nil })
             }

@@ -192,10 +192,10 @@ extension PolicyTables {
 
 extension TopologyDifference {
     /// Tags of security groups that changed, and of their machines' addresses.
-    func securityTags(from old: Topology, to new: Topology) -> Set<Tag> {
+    var securityTags: Set<Tag> {
         var tags = Set(securityGroups.map(Tag.portGroup))
-        for path in ports {
-            let (before, after) = (old.ports[path], new.ports[path])
+        for change in portChanges {
+            let (path, before, after) = (change.path, change.before, change.after)
             guard
                 before?.security != after?.security || before?.addresses != after?.addresses
                     || before?.allowed != after?.allowed

@@ -21,64 +21,16 @@ struct Submission {
     var tries = 0
 }
 
-/// The answer to a change.
-struct Answer: Sendable {
-    var outcome: Outcome
-    /// Whether the change was sent to a leader only once. If so, this outcome is final.
-    var isOnlyTry: Bool
-}
-
-/// Holds the first answer that any thread provides. One task waits for it.
-final class AnswerSlot: Sendable {
-    private enum State {
-        case empty
-        case waiting(CheckedContinuation<Answer, any Error>)
-        case full(Result<Answer, any Error>)
-    }
-    private let state = Mutex(State.empty)
-
-    /// Waits for the answer. Must be called only once.
-    func take() async throws -> Answer {
-        try await withCheckedThrowingContinuation { continuation in
-            let result = state.withLock { state -> Result<Answer, any Error>? in
-                if case .full(let result) = state { return result }
-                state = .waiting(continuation)
-                return nil
-            }
-            if let result { continuation.resume(with: result) }
-        }
-    }
-
-    /// Provides the answer. Later ones are ignored.
-    func put(_ result: Result<Answer, any Error>) {
-        let continuation = state.withLock { state -> CheckedContinuation<Answer, any Error>? in
-            switch state {
-            case .full: return nil
-            case .empty:
-                state = .full(result)
-                return nil
-            case .waiting(let continuation):
-                state = .full(result)
-                return continuation
-            }
-        }
-        continuation?.resume(with: result)
-    }
-
-    var isAnswered: Bool { state.withLock { if case .full = $0 { true } else { false } } }
-
-    func fail(_ refusal: StoreRefusal) { put(.failure(refusal)) }
-}
-
 extension Replica {
     /// Time without an answer after which a request goes to the leader again.
     static let patience = TimeAmount.milliseconds(1500)
+    package static let usualTimeout = TimeAmount.seconds(5)
 
     /// Commits a change and waits until this node has applied it. If the leader fails meanwhile, the change is sent again. The
     /// session ensures that it takes effect only once.
     package func submit(
         _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition] = [],
-        timeout: TimeAmount = .seconds(5)
+        timeout: TimeAmount = usualTimeout
     ) async throws -> Outcome {
         var isRepeated = false
         while true {
@@ -87,16 +39,33 @@ extension Replica {
             if mustRing {
                 // Other tasks that are ready to submit join the same round.
                 await Task.yield()
-                if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } }
+                ring()
             }
             let answer = try await slot.take()
-            guard case .failed(.sessionExpired, _) = answer.outcome, answer.isOnlyTry, !isRepeated else {
-                return answer.outcome
-            }
-            // The cluster had forgotten the session, so nothing was done. Try once more with a new session.
+            if isRepeated || !answer.needsNewSession { return answer.outcome }
             isRepeated = true
         }
     }
+
+    /// The same without a task. Either throws, or calls `finish` once, on any thread. `finish` must not block.
+    package func submit(
+        _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition],
+        finish: @escaping @Sendable (Result<Answer, any Error>) -> Void
+    ) throws {
+        let (serial, slot, mustRing) = try post(operations, preconditions, Replica.usualTimeout)
+        slot.whenAnswered { [self] result in
+            forget(serial)
+            guard case .success(let answer) = result, answer.needsNewSession else { return finish(result) }
+            Task {
+                do {
+                    finish(.success(Answer(outcome: try await submit(operations, preconditions: preconditions))))
+                } catch { finish(.failure(error)) }
+            }
+        }
+        if mustRing { ring() }
+    }
+
+    private func ring() { if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } } }
 
     /// Puts a change into the ``inbox``. The caller has to ``forget(_:)`` its serial afterwards.
     private func post(
@@ -278,7 +247,7 @@ extension Replica {
             }
             serials.withLock { if $0.clients.last == session.client { $0.isKnown = true } }
             let answer = answers.withLock { $0[session.serial] }
-            answer?.put(.success(Answer(outcome: outcome, isOnlyTry: true)))
+            answer?.put(.success(Answer(outcome: outcome, changes: one.objects)))
         }
         return isComplete
     }
@@ -293,7 +262,8 @@ extension Replica {
             if serials.clients.count > 8 { serials.clients.removeFirst() }
         }
         guard let submission = submissions.removeValue(forKey: session.serial) else { return }
-        submission.answer.put(.success(Answer(outcome: outcome, isOnlyTry: submission.tries == 1)))
+        // An earlier try may have taken effect.
+        submission.answer.put(.success(Answer(outcome: outcome, needsNewSession: isExpired && submission.tries == 1)))
     }
 
     /// Fails everything that waits.

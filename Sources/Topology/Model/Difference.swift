@@ -2,8 +2,10 @@
 import Wire
 
 /// The objects that were added, removed or changed between two topologies.
-package struct TopologyDifference: Sendable, Equatable {
+package struct TopologyDifference: Sendable {
     package private(set) var ports: Set<PortPath> = []
+    /// Each of those ports, before and after.
+    package private(set) var portChanges: [PortChange] = []
     /// Ports that are or were linked to a changed port.
     package private(set) var neighbors: Set<PortPath> = []
     /// Destinations whose static routes changed, by router.
@@ -33,33 +35,35 @@ package struct TopologyDifference: Sendable, Equatable {
         for kind in ObjectKind.all where kind != Port.kind {
             for key in old.changes(of: kind, to: new) { add(key, old[key], new[key]) }
         }
-        for path in old.ports.changes(to: new.ports) {
-            let (before, after) = (old.ports[path], new.ports[path])
-            // The records of `apply` about a port don't affect packets.
-            if before?.withoutRecords != after?.withoutRecords { add(path, before, after) }
-        }
+        let changes = old.ports.changes(to: new.ports)
+        ports.reserveCapacity(changes.count)
+        // The records of `apply` about a port don't affect packets.
+        for change in changes where change.before?.withoutRecords != change.after?.withoutRecords { add(change) }
         for path in bridges where old.bridges[path]?.quality != new.bridges[path]?.quality {
-            for port in new.ports.ports(of: path) where port.peer == nil { ports.insert(port.path) }
+            for port in new.ports.ports(of: path) where port.peer == nil {
+                add(PortChange(path: port.path, before: old.ports[port.path], after: port))
+            }
         }
     }
 
     package init(_ changes: [ObjectKey: ObjectChange]) {
         for (key, change) in changes {
             add(key, change.before, change.after)
-            if let daemon = change.before?.as(Port.self)?.daemon ?? change.after?.as(Port.self)?.daemon {
-                ports.insert(daemon.path)
-            }
+            let (before, after) = (change.before?.as(Port.self)?.daemon, change.after?.as(Port.self)?.daemon)
+            if let path = (before ?? after)?.path { add(PortChange(path: path, before: before, after: after)) }
         }
     }
 
-    private mutating func add(_ path: PortPath, _ before: Port?, _ after: Port?) {
-        ports.insert(path)
-        if let peer = before?.peer { neighbors.insert(peer) }
-        if let peer = after?.peer { neighbors.insert(peer) }
+    private mutating func add(_ change: PortChange) {
+        if let peer = change.before?.peer { neighbors.insert(peer) }
+        if let peer = change.after?.peer { neighbors.insert(peer) }
+        if ports.insert(change.path).inserted { portChanges.append(change) }
     }
 
     private mutating func add(_ key: ObjectKey, _ before: TopologyObject?, _ after: TopologyObject?) {
-        if key.kind == Port.kind { return add(key.portPath, before?.as(Port.self), after?.as(Port.self)) }
+        if key.kind == Port.kind {
+            return add(PortChange(path: key.portPath, before: before?.as(Port.self), after: after?.as(Port.self)))
+        }
         if key.kind == Router.kind {
             var (old, new) = (before?.as(Router.self), after?.as(Router.self))
             let changed = Set(old?.routes ?? []).symmetricDifference(new?.routes ?? [])
@@ -70,6 +74,13 @@ package struct TopologyDifference: Sendable, Equatable {
         }
         paths[key.kind, default: []].insert(key.path)
     }
+}
+
+/// A port before and after a change; `nil` where there is none.
+package struct PortChange: Sendable {
+    package let path: PortPath
+    package let before: Port?
+    package let after: Port?
 }
 
 /// An object before and after a change; `nil` where there is none. A class: objects are large, and changes of a transaction are

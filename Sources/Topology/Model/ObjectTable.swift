@@ -35,7 +35,7 @@ final class ObjectTable: @unchecked Sendable {  // The closures capture only key
         get = { $0.ports[$1.portPath].map { TopologyObject($0) } }
         set = { $0.ports[$1.portPath] = $2?.as(Port.self) }
         keys = { $0.ports.keys.map(ObjectKey.port) }
-        changes = { $0.ports.changes(to: $1.ports).map(ObjectKey.port) }
+        changes = { $0.ports.changes(to: $1.ports).map { ObjectKey.port($0.path) } }
     }
 }
 
