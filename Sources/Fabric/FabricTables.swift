@@ -247,11 +247,11 @@ package struct FabricTables: Sendable {
             (record.receivedChain, record.sentChain) = policy.security(of: port.security, tenant: tenant)
         }
         (record.allowedStart, record.allowedCount) = (old.allowedStart, old.allowedCount)
-        waste += Self.put(port.allowed.sorted(), &allowed, &record.allowedStart, &record.allowedCount)
+        let sources = port.allowed.isEmpty ? [] : port.allowed.sorted()
+        waste += Self.put(sources, &allowed, &record.allowedStart, &record.allowedCount)
         // Security groups are groups of ports, too.
-        let groups = port.groups.union(port.security).sorted().map {
-            Tag.portGroup(DevicePath(tenant: tenant, name: $0)).bits
-        }
+        let names = port.groups.isEmpty && port.security.isEmpty ? [] : port.groups.union(port.security).sorted()
+        let groups = names.map { Tag.portGroup(DevicePath(tenant: tenant, name: $0)).bits }
         (record.groupStart, record.groupCount) = (old.groupStart, old.groupCount)
         waste += Self.put(groups, &portGroups, &record.groupStart, &record.groupCount)
         switch port.attachment {

@@ -15,7 +15,7 @@ extension Tag {
     /// A port group, or the rules of a security group. Changed membership is covered by the tags of the ports.
     static func portGroup(_ path: DevicePath) -> Tag { Tag(bits: stableHash("port group \(path)")) }
     /// A tenant, for counting its connections. No flow depends on it.
-    public static func tenant(_ name: String) -> Tag { Tag(bits: stableHash("tenant \(name)")) }
+    public static func tenant(_ name: String) -> Tag { Tag(bits: stableHash("tenant ", name)) }
     /// A host and how to reach it.
     public static func host(_ name: String) -> Tag { Tag(bits: stableHash("host \(name)")) }
     /// Whether packets sent to a host arrive there.

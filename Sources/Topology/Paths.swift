@@ -90,6 +90,9 @@ extension PortPath: NameKey {
 /// A 64-bit hash of a name that is the same on every node and in every run (FNV-1a with a finishing mix).
 package func stableHash(_ text: String) -> UInt64 { StableHash().adding(text).value }
 
+/// The same for two texts one after the other, without joining them.
+package func stableHash(_ prefix: String, _ text: String) -> UInt64 { StableHash().adding(prefix).adding(text).value }
+
 private struct StableHash {
     var state: UInt64 = 0xcbf2_9ce4_8422_2325
 

@@ -168,6 +168,24 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
         #expect(state.sessions.clients.count == SessionTable.limit)
     }
 
+    @Test func `an object that a transaction changes back isn't among its changes`() {
+        var (random, changes) = (SeededRandom(seed: SeededRandom.seed), ObjectChanges())
+        var ports = (0..<4).map {
+            Port(path: PortPath(device: DevicePath(tenant: "t", name: "b"), name: "p\($0)"), kind: .bridge)
+        }
+        for _ in 0..<500 {
+            let index = Int.random(in: ports.indices, using: &random)
+            let before = ports[index]
+            ports[index].tunnelKey = (before.tunnelKey + UInt32.random(in: 1...2, using: &random)) % 3
+            changes.note(before.key, before: TopologyObject(before), after: TopologyObject(ports[index]))
+            let found = changes.all.sorted { $0.key < $1.key }
+            #expect(
+                found.map(\.after) == ports.filter { $0.tunnelKey != 0 }.map { TopologyObject($0) },
+                "seed \(SeededRandom.seed)")
+            #expect(found.allSatisfy { $0.before?.assignedKey == 0 }, "seed \(SeededRandom.seed)")
+        }
+    }
+
     @Test func `what a change may have made wrong is all that is wrong`() throws {
         let seed = SeededRandom.seed
         var changes = Changes(random: SeededRandom(seed: seed))
@@ -176,17 +194,17 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
             // Without the state machine's refusals: everything that is wrong after the change, found in both ways.
             for operation in changes.next(state).operations {
                 var wrong = state.topology
-                var touched: [ObjectKey: ObjectChange] = [:]
+                let touched: ObjectChange
                 switch operation {
                 case .put(let object):
-                    touched[object.key] = ObjectChange(before: wrong[object.key], after: object)
+                    touched = ObjectChange(key: object.key, before: wrong[object.key], after: object)
                     wrong[object.key] = object
                 case .delete(let key, _):
-                    touched[key] = ObjectChange(before: wrong[key], after: nil)
+                    touched = ObjectChange(key: key, before: wrong[key], after: nil)
                     wrong[key] = nil
                 default: continue
                 }
-                let found = wrong.problems(after: TopologyDifference(touched))
+                let found = wrong.problems(after: TopologyDifference([touched]))
                 #expect(Set(found.map(\.reason)) == Set(wrong.problems().map(\.reason)), "seed \(seed) \(index)")
             }
             _ = try state.apply(entry(index, changes.next(state)))

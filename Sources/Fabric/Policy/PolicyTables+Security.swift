@@ -196,6 +196,7 @@ extension TopologyDifference {
         var tags = Set(securityGroups.map(Tag.portGroup))
         for change in portChanges {
             let (path, before, after) = (change.path, change.before, change.after)
+            if before?.security.isEmpty != false, after?.security.isEmpty != false { continue }
             guard
                 before?.security != after?.security || before?.addresses != after?.addresses
                     || before?.allowed != after?.allowed

@@ -234,7 +234,7 @@ extension Replica {
         return "there is no leader; this node can't reach \(list.joined(separator: ", "))"
     }
 
-    /// Answers on the state's thread, which saves a switch to the loop. Changes of the cluster and expired sessions are left
+    /// Answers on the thread that applied the entries, which saves a switch to the loop. Changes of the cluster and expired sessions are left
     /// out: the loop must process them before the answer. Returns whether there were none.
     func answerAtOnce(_ applied: [Applied]) -> Bool {
         var isComplete = !applied.contains { $0.changesCluster }

@@ -30,7 +30,7 @@ extension Replica {
     /// Longest time between two checks of pending requests, in ticks.
     private static let longestPause = 10
     /// Time between two writes of the state's rows to its file, in ticks.
-    private static let flushTicks = 20
+    private static let flushTicks = 100
 
     func step(_ input: Input) {
         countTicks()
@@ -53,8 +53,9 @@ extension Replica {
 
     private func applyCommitted() {
         guard !committed.isEmpty else { return }
-        stateApplier.apply(committed)
+        let entries = committed
         (committed, isUnflushed) = ([], true)
+        stateApplier.apply(entries)
     }
 
     private func countTicks() {

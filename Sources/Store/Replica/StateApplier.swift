@@ -23,7 +23,7 @@ final class StateApplier: Sendable {
     private let waiting = Mutex<[Entry]>([])
     private let outlets = Mutex<Outlets?>(nil)
 
-    /// Callbacks of this type, called on the state's thread.
+    /// Callbacks of this type, called by one thread at a time. They must not block.
     struct Outlets: Sendable {
         /// Entries were applied. The state may be newer already.
         var done: @Sendable ([Applied]) -> Void
@@ -83,12 +83,27 @@ final class StateApplier: Sendable {
     var knownDigests: [(index: LogIndex, digest: StateDigest)] { digests.withLock { $0 } }
 
     /// Applies entries. Those that arrive while the thread is busy are applied together.
+    ///
+    /// A single change of a port takes less time than waking the thread, so the caller applies it.
     func apply(_ entries: [Entry]) {
+        if entries.count == 1, let command = StateApplier.changeOfPort(in: entries[0]),
+            thread.runIfIdle({ applyNow(entries, decoded: command) })
+        {
+            return
+        }
         let isFirst = waiting.withLock { waiting in
             defer { waiting += entries }
             return waiting.isEmpty
         }
         if isFirst { thread.add { [self] in applyWaiting() } }
+    }
+
+    private static func changeOfPort(in entry: Entry) -> Transaction? {
+        guard entry.size < 1024, case .command(let bytes) = entry.content,
+            let command = try? Transaction(decoding: bytes),
+            command.operations.count == 1, case .put(let object) = command.operations[0], object.kind == Port.kind
+        else { return nil }
+        return command
     }
 
     /// Size in bytes from which applying an entry takes milliseconds.
@@ -112,14 +127,22 @@ final class StateApplier: Sendable {
             defer { waiting = [] }
             return waiting
         }
+        applyNow(entries)
+        if store.dirty.rows.count > StateApplier.dirtyLimit { flush() }
+    }
+
+    /// - Parameter decoded: the command of the only entry, if the caller has it.
+    private func applyNow(_ entries: [Entry], decoded: Transaction? = nil) {
         guard !entries.isEmpty, let outlets = outlets.withLock({ $0 }) else { return }
         var applied: [Applied] = []
         applied.reserveCapacity(entries.count)
         var changes: [HistoryEntry] = []
         for entry in entries {
             do throws(MalformedBytes) {
-                var command: Transaction?
-                if case .command(let bytes) = entry.content { command = try Transaction(decoding: bytes) }
+                var command = decoded
+                if case nil = command, case .command(let bytes) = entry.content {
+                    command = try Transaction(decoding: bytes)
+                }
                 let result = try update(isLong: entry.size > StateApplier.longEntry || command?.changesDevice == true) {
                     state throws(MalformedBytes) in
                     let result = try state.apply(entry, decoded: command)
@@ -143,7 +166,6 @@ final class StateApplier: Sendable {
         }
         if !changes.isEmpty { history.add(changes) }
         if !applied.isEmpty { outlets.done(applied) }
-        if store.dirty.rows.count > StateApplier.dirtyLimit { flush() }
     }
 
     /// Writes pending changes to the database. The log has them already, so they can wait and be written many at a time.

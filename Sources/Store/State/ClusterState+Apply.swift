@@ -91,7 +91,7 @@ extension ClusterState {
 
     /// The undo record of a transaction.
     struct Change {
-        var objects = [ObjectKey: ObjectChange]()
+        var objects = ObjectChanges()
         /// Other rows, with their bytes.
         var rows = [RowKey: [UInt8]?]()
         var changesCluster: Bool { !rows.isEmpty }
@@ -131,12 +131,7 @@ extension ClusterState {
     ) {
         if before == object { return }
         topology[key] = object
-        if let known = change.objects[key] {
-            known.after = object
-            if known.before == object { change.objects[key] = nil }
-        } else {
-            change.objects[key] = ObjectChange(before: before, after: object)
-        }
+        change.objects.note(key, before: before, after: object)
     }
 
     /// Notes that a row is about to change.
@@ -146,9 +141,10 @@ extension ClusterState {
 
     private mutating func undo(_ change: Change) {
         // Release all keys before restoring any: one object may have taken another's key.
-        for object in change.objects.values { release(object.after) }
-        for (key, object) in change.objects.sorted(by: { $0.key < $1.key }) {
-            topology[key] = object.before
+        let objects = change.objects.all
+        for object in objects { release(object.after) }
+        for object in objects.sorted(by: { $0.key < $1.key }) {
+            topology[object.key] = object.before
             hold(object.before)
         }
         nextTunnelKey = change.nextTunnelKey
@@ -176,8 +172,8 @@ extension ClusterState {
         for operation in transaction.operations {
             if let failure = perform(operation, transaction.time, &change) { return failure }
         }
-        guard !change.objects.isEmpty else { return nil }
-        let difference = TopologyDifference(change.objects)
+        guard !change.objects.all.isEmpty else { return nil }
+        let difference = TopologyDifference(change.objects.all)
         let problems = topology.problems(after: difference)
         return problems.isEmpty ? nil : .failed(.invalid, Array(problems.prefix(ClusterState.problemLimit)))
     }
@@ -187,8 +183,9 @@ extension ClusterState {
 
     /// Updates the versions and the digest for a change, and collects the rows to write.
     private mutating func note(_ change: inout Change, at index: LogIndex, _ applied: inout Applied) {
-        if !change.objects.isEmpty { topology.revision = index }
-        for (key, changed) in change.objects {
+        if !change.objects.all.isEmpty { topology.revision = index }
+        for changed in change.objects.all {
+            let key = changed.key
             let old = versions[key]
             if let old { sum.subtract(old.hash) }
             let row = RowKey.object(key)

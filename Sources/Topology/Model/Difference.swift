@@ -46,9 +46,9 @@ package struct TopologyDifference: Sendable {
         }
     }
 
-    package init(_ changes: [ObjectKey: ObjectChange]) {
-        for (key, change) in changes {
-            add(key, change.before, change.after)
+    package init(_ changes: [ObjectChange]) {
+        for change in changes {
+            add(change.key, change.before, change.after)
             let (before, after) = (change.before?.as(Port.self)?.daemon, change.after?.as(Port.self)?.daemon)
             if let path = (before ?? after)?.path { add(PortChange(path: path, before: before, after: after)) }
         }
@@ -83,14 +83,13 @@ package struct PortChange: Sendable {
     package let after: Port?
 }
 
-/// An object before and after a change; `nil` where there is none. A class: objects are large, and changes of a transaction are
-/// looked at several times.
-package final class ObjectChange {
+/// An object before and after a change; `nil` where there is none.
+package struct ObjectChange {
+    package let key: ObjectKey
     package let before: TopologyObject?
     package var after: TopologyObject?
 
-    package init(before: TopologyObject?, after: TopologyObject?) {
-        self.before = before
-        self.after = after
+    package init(key: ObjectKey, before: TopologyObject?, after: TopologyObject?) {
+        (self.key, self.before, self.after) = (key, before, after)
     }
 }
