@@ -64,22 +64,23 @@ package final class StateStore {
         do throws(SQLiteError) {
             try database.transaction { () throws(SQLiteError) in
                 // Entries don't report these two, since nearly each changes them.
-                for key in [RowKey.meta, .counters] { try write(key, state.row(key)) }
-                for (key, bytes) in pending.rows { try write(key, bytes) }
+                for key in [RowKey.meta, .counters] { try write(key, of: state) }
+                for key in pending.objects { try write(.object(key), of: state) }
+                for key in pending.others { try write(key, of: state) }
                 for client in pending.sessions {
                     // The name of an answer is that of its session, a space and a decimal number.
                     let (session, kind) = (RowKey.session(client), RowKey.answer(client, 0).code)
                     try deleteRange.run(.integer(Int64(kind)), .text(session.name + " "), .text(session.name + " :"))
-                    try write(session, nil)
-                    for key in state.sessions.rowKeys(of: client) { try write(key, state.row(key)) }
+                    try write(session, of: state)
+                    for key in state.sessions.answerKeys(of: client) { try write(key, of: state) }
                 }
             }
         } catch { throw .disk(error) }
     }
 
-    /// Writes a row, or without bytes deletes it.
-    private func write(_ key: RowKey, _ bytes: [UInt8]?) throws(SQLiteError) {
-        guard let bytes else { return try delete.run(.integer(Int64(key.code)), .text(key.name)) }
+    /// Writes a row, or deletes it if the state doesn't have it.
+    private func write(_ key: RowKey, of state: ClusterState) throws(SQLiteError) {
+        guard let bytes = state.row(key) else { return try delete.run(.integer(Int64(key.code)), .text(key.name)) }
         try put.run(.integer(Int64(key.code)), .text(key.name), .blob(bytes))
     }
 
@@ -88,7 +89,7 @@ package final class StateStore {
         do throws(SQLiteError) {
             try database.transaction { () throws(SQLiteError) in
                 try database.run("DELETE FROM rows")
-                for key in state.rowKeys { try write(key, state.row(key)) }
+                for key in state.rowKeys { try write(key, of: state) }
             }
         } catch { throw .disk(error) }
         try makeDurable()

@@ -34,7 +34,10 @@ package enum Cryptography {
     }
 
     package static func areEqual(_ a: String, _ b: String) -> Bool {
-        a.utf8.count == b.utf8.count && CRYPTO_memcmp(a, b, a.utf8.count) == 0
+        var (a, b) = (a, b)
+        return a.withUTF8 { a in
+            b.withUTF8 { b in a.count == b.count && CRYPTO_memcmp(a.baseAddress, b.baseAddress, a.count) == 0 }
+        }
     }
 }
 

@@ -54,7 +54,7 @@ extension String {
     }
 
     /// Whether the text has anything but printable ASCII, or a double quote or backslash.
-    package var needsEscapes: Bool { withBytes { $0.needEscapes } }
+    package var needsEscapes: Bool { withBytes { $0.contains { $0.needsEscape } } }
 
     @inline(__always)
     func withBytes<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
@@ -73,11 +73,9 @@ extension String {
     }
 }
 
-extension UnsafeBufferPointer<UInt8> {
+extension UInt8 {
     /// See ``Swift/String/needsEscapes``.
-    var needEscapes: Bool {
-        contains { $0 &- 0x20 >= 0x5f || $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") }
-    }
+    var needsEscape: Bool { self &- 0x20 >= 0x5f || self == UInt8(ascii: "\"") || self == UInt8(ascii: "\\") }
 }
 
 /// Writes ASCII into a buffer.

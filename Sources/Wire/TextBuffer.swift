@@ -3,15 +3,16 @@
 /// A growing buffer for text that is put together from many short pieces, such as JSON. An array would check its ownership and
 /// call `memcpy` for each.
 package struct TextBuffer: ~Copyable {
-    private var storage: UnsafeMutableBufferPointer<UInt8>
+    private var storage: UnsafeMutablePointer<UInt8>
+    private var capacity: Int
     private var count = 0
 
-    package init(capacity: Int) { storage = .allocate(capacity: capacity) }
+    package init(capacity: Int) { (storage, self.capacity) = (.allocate(capacity: capacity), capacity) }
 
     deinit { storage.deallocate() }
 
     package func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        body(UnsafeRawBufferPointer(start: storage.baseAddress, count: count))
+        body(UnsafeRawBufferPointer(start: storage, count: count))
     }
 
     package var bytes: [UInt8] { withBytes { Array($0) } }
@@ -45,32 +46,36 @@ package struct TextBuffer: ~Copyable {
     /// Appends a text in double quotes, unless it ``Swift/String/needsEscapes``.
     package mutating func append(quotingPlain text: String) -> Bool {
         text.withBytes { bytes in
-            if bytes.needEscapes { return false }
-            append(ascii: "\"")
-            append(bytes)
-            append(ascii: "\"")
-            return true
+            let room = extend(by: bytes.count + 2)
+            var isPlain = true
+            for at in bytes.indices {
+                room[at &+ 1] = bytes[at]
+                if bytes[at].needsEscape { isPlain = false }
+            }
+            (room[0], room[bytes.count + 1]) = (UInt8(ascii: "\""), UInt8(ascii: "\""))
+            if !isPlain { count -= bytes.count + 2 }
+            return isPlain
         }
     }
 
     @inline(__always)
     private mutating func append(_ bytes: UnsafeBufferPointer<UInt8>) {
-        _ = extend(by: bytes.count).initialize(fromContentsOf: bytes)
+        if let start = bytes.baseAddress { extend(by: bytes.count).initialize(from: start, count: bytes.count) }
     }
 
     /// Lengthens the text, and returns the new part for the caller to fill.
     @inline(__always)
-    private mutating func extend(by length: Int) -> UnsafeMutableBufferPointer<UInt8> {
-        if length > storage.count - count { grow(to: 2 * (count + length)) }
+    private mutating func extend(by length: Int) -> UnsafeMutablePointer<UInt8> {
+        if length > capacity - count { grow(to: 2 * (count + length)) }
         defer { count += length }
-        return storage.extracting(count..<count + length)
+        return storage + count
     }
 
     @inline(never)
     private mutating func grow(to capacity: Int) {
         let old = storage
-        storage = .allocate(capacity: capacity)
-        _ = storage.initialize(fromContentsOf: old.extracting(..<count))
+        (storage, self.capacity) = (.allocate(capacity: capacity), capacity)
+        storage.initialize(from: old, count: count)
         old.deallocate()
     }
 }

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 
-/// Changes of the state's rows that its database lacks.
+/// The rows of the state that its database lacks, or has in an older form.
 struct PendingRows {
-    /// `nil`: the row is to be deleted.
-    private(set) var rows: [RowKey: [UInt8]?] = [:]
+    private(set) var objects: Set<ObjectKey> = []
+    private(set) var others: Set<RowKey> = []
     /// Clients whose session is to be written afresh, with its answers. Most answers are dropped within milliseconds, and never
     /// reach the database.
     private(set) var sessions: Set<UInt64> = []
@@ -11,17 +12,12 @@ struct PendingRows {
     private var lastSession: UInt64 = 0
 
     mutating func note(_ applied: Applied) {
-        for row in applied.rows { rows.updateValue(row.bytes, forKey: row.key) }
+        for change in applied.objects { objects.insert(change.key) }
+        for key in applied.rows { others.insert(key) }
         if let client = applied.session?.client, client != 0, client != lastSession {
             sessions.insert(client)
             lastSession = client
         }
         if let client = applied.droppedSession { sessions.insert(client) }
-    }
-
-    mutating func removeAll() {
-        rows.removeAll(keepingCapacity: true)
-        sessions.removeAll(keepingCapacity: true)
-        lastSession = 0
     }
 }

@@ -3,7 +3,6 @@ import Consensus
 import Linux
 import NIOCore
 import Synchronization
-import TLS
 import Topology
 import Wire
 
@@ -71,17 +70,8 @@ extension Replica {
     private func post(
         _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition], _ timeout: TimeAmount
     ) throws -> (serial: UInt64, answer: AnswerSlot, mustRing: Bool) {
-        let (session, isFull) = serials.withLock { serials -> (Transaction.SessionID, Bool) in
-            let serial = serials.next
-            guard serials.outstanding.count < StoreLimits.submissions else {
-                return (.init(client: 0, serial: 0, floor: 0), true)
-            }
-            serials.next += 1
-            serials.outstanding.append(serial)
-            let client = serials.clients[serials.clients.count - 1]
-            return (.init(client: client, serial: serial, floor: serials.isKnown ? serials.outstanding[0] : 1), false)
-        }
-        if isFull { throw StoreRefusal.busy }
+        let answer = AnswerSlot()
+        guard let session = serials.withLock({ $0.begin(answer) }) else { throw StoreRefusal.busy }
         let transaction = Transaction(
             session: session, time: wallSeconds(), preconditions: preconditions, operations: operations)
         let bytes = transaction.encode()
@@ -101,24 +91,14 @@ extension Replica {
             forget(session.serial)
             throw StoreRefusal.refused("the change has \(error)", "correct it")
         }
-        let answer = AnswerSlot()
-        answers.withLock { $0[session.serial] = answer }
         let submission = Submission(serial: session.serial, bytes: bytes, answer: answer, deadline: .now() + timeout)
         return (session.serial, answer, inbox.withLock { $0.add(submission) })
     }
 
     /// Whether a session belongs to this run.
-    func isOwn(_ client: UInt64) -> Bool { serials.withLock { $0.clients.contains(client) } }
+    func isOwn(_ client: UInt64) -> Bool { serials.withLock { $0.isOwn(client) } }
 
-    private func forget(_ serial: UInt64) {
-        answers.withLock { $0[serial] = nil }
-        serials.withLock { serials in
-            let at = serials.outstanding.indices.partitionPoint { serials.outstanding[$0] < serial }
-            if at < serials.outstanding.count, serials.outstanding[at] == serial {
-                serials.outstanding.remove(at: at)
-            }
-        }
-    }
+    private func forget(_ serial: UInt64) { _ = serials.withLock { $0.end(serial) } }
 
     // MARK: - Forwarding to the leader
 
@@ -238,29 +218,29 @@ extension Replica {
     /// out: the loop must process them before the answer. Returns whether there were none.
     func answerAtOnce(_ applied: [Applied]) -> Bool {
         var isComplete = !applied.contains { $0.changesCluster }
-        let own = serials.withLock { $0.clients }
-        for one in applied where !one.changesCluster {
-            guard let session = one.session, let outcome = one.outcome, own.contains(session.client) else { continue }
-            if case .failed(.sessionExpired, _) = outcome {
-                isComplete = false
-                continue
+        var ready: [(slot: AnswerSlot, answer: Answer)] = []
+        serials.withLock { serials in
+            for one in applied where !one.changesCluster {
+                guard let session = one.session, serials.isOwn(session.client), let outcome = one.outcome else {
+                    continue
+                }
+                if case .failed(.sessionExpired, _) = outcome {
+                    isComplete = false
+                    continue
+                }
+                serials.note(session.client, isExpired: false)
+                if let slot = serials.end(session.serial) {
+                    ready.append((slot, Answer(outcome: outcome, changes: one.objects)))
+                }
             }
-            serials.withLock { if $0.clients.last == session.client { $0.isKnown = true } }
-            let answer = answers.withLock { $0[session.serial] }
-            answer?.put(.success(Answer(outcome: outcome, changes: one.objects)))
         }
+        for (slot, answer) in ready { slot.put(.success(answer)) }
         return isComplete
     }
 
     func answered(_ session: Transaction.SessionID, _ outcome: Outcome) {
         let isExpired = if case .failed(.sessionExpired, _) = outcome { true } else { false }
-        serials.withLock { serials in
-            guard serials.clients.last == session.client else { return }
-            serials.isKnown = !isExpired
-            if !isExpired { return }
-            serials.clients.append(Cryptography.randomID())
-            if serials.clients.count > 8 { serials.clients.removeFirst() }
-        }
+        serials.withLock { $0.note(session.client, isExpired: isExpired) }
         guard let submission = submissions.removeValue(forKey: session.serial) else { return }
         // An earlier try may have taken effect.
         submission.answer.put(.success(Answer(outcome: outcome, needsNewSession: isExpired && submission.tries == 1)))

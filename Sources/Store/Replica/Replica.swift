@@ -96,8 +96,6 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     // Accessible from all threads.
     let serials = Mutex(Serials())
-    /// Receivers of the answers to this node's changes, by serial.
-    let answers = Mutex<[UInt64: AnswerSlot]>([:])
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
     let hasReaders = Atomic(false)
@@ -112,17 +110,6 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         case local(UInt64)
         /// Another node, and its number for the proposal.
         case remote(NodeID, UInt64)
-    }
-
-    /// Serial numbers of the changes that this run submits.
-    struct Serials: Sendable {
-        /// Session ids of this run, the current one last. A new one follows if the cluster has forgotten the session.
-        var clients = [Cryptography.randomID()]
-        /// Whether the cluster has stored the session. Until then, each change may be the first one that it sees.
-        var isKnown = false
-        var next: UInt64 = 1
-        /// Serials without an answer, ascending.
-        var outstanding: [UInt64] = []
     }
 
     /// Opens the files of a member.

@@ -17,7 +17,7 @@ final class StateApplier: Sendable {
     private let digests = Mutex<[(index: LogIndex, digest: StateDigest)]>([])
     static let digestInterval: UInt64 = 64
     static let digestCount = 64
-    /// Changed rows after which the database is written without waiting for ``flushLater()``.
+    /// Changed objects after which the database is written without waiting for ``flushLater()``.
     private static let dirtyLimit = 4096
     /// Entries that wait to be applied.
     private let waiting = Mutex<[Entry]>([])
@@ -128,7 +128,7 @@ final class StateApplier: Sendable {
             return waiting
         }
         applyNow(entries)
-        if store.dirty.rows.count > StateApplier.dirtyLimit { flush() }
+        if store.dirty.objects.count > StateApplier.dirtyLimit { flush() }
     }
 
     /// - Parameter decoded: the command of the only entry, if the caller has it.
@@ -175,10 +175,10 @@ final class StateApplier: Sendable {
 
     private func flush() {
         let state = self.state
-        guard !store.dirty.rows.isEmpty || state.applied.index > store.flushed else { return }
+        guard state.applied.index > store.flushed else { return }
         do throws(StoreError) {
             try store.store.write(store.dirty, of: state)
-            store.dirty.removeAll()
+            store.dirty = PendingRows()
             store.flushed = state.applied.index
             guard
                 state.applied.index >= store.checkpointed + StoreLimits.checkpointEntries
@@ -203,7 +203,7 @@ final class StateApplier: Sendable {
         thread.add { [self] in
             do throws(StoreError) {
                 try store.store.replace(with: state)
-                store.dirty.removeAll()
+                store.dirty = PendingRows()
                 store.checkpointed = state.applied.index
                 store.flushed = state.applied.index
                 current.withLock { $0 = state }
@@ -219,7 +219,7 @@ final class StateApplier: Sendable {
     func finish() {
         thread.add { [self] in
             try? store.store.write(store.dirty, of: state)
-            store.dirty.removeAll()
+            store.dirty = PendingRows()
             try? store.store.makeDurable()
             store.close()
         }

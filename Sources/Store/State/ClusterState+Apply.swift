@@ -12,23 +12,15 @@ package struct Applied: Sendable {
     package var outcome: Outcome?
     /// Objects of the topology that changed, in order.
     package var objects: [HistoryEntry.Change] = []
-    /// Rows to write or to delete, except those of sessions. The last entry for a key wins.
-    var rows: [Row] = []
+    /// Other rows that changed, except those of sessions.
+    var rows: [RowKey] = []
     /// The client whose session made room for a new one.
     var droppedSession: UInt64?
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
     /// Whether block leases changed.
     package var changesLeases: Bool {
-        rows.contains { if case .lease = $0.key { true } else { false } }
-    }
-
-    struct Row: Sendable {
-        let key: RowKey
-        /// `nil`: the row is deleted.
-        let bytes: [UInt8]?
-
-        init(_ key: RowKey, _ bytes: [UInt8]?) { (self.key, self.bytes) = (key, bytes) }
+        rows.contains { if case .lease = $0 { true } else { false } }
     }
 }
 
@@ -181,39 +173,35 @@ extension ClusterState {
     /// Maximum problems reported per transaction.
     static let problemLimit = 50
 
-    /// Updates the versions and the digest for a change, and collects the rows to write.
+    /// Updates the versions and the digest for a change, and collects what changed.
     private mutating func note(_ change: inout Change, at index: LogIndex, _ applied: inout Applied) {
         if !change.objects.all.isEmpty { topology.revision = index }
         for changed in change.objects.all {
             let key = changed.key
             let old = versions[key]
             if let old { sum.subtract(old.hash) }
-            let row = RowKey.object(key)
             guard let object = changed.after else {
                 versions[key] = nil
                 applied.objects.append(.init(key: key, object: nil, created: 0))
-                applied.rows.append(.init(row, nil))
                 continue
             }
             let version = Version(created: old?.version.created ?? index, modified: index)
-            let bytes = ClusterState.row(object, version)
-            let hash = StateDigest(of: bytes, named: row)
+            let hash = StateDigest(of: ClusterState.row(object, version), named: .object(key))
             versions[key] = Stamp(version: version, hash: hash)
             sum.add(hash)
             applied.objects.append(.init(key: key, object: object, created: version.created))
-            applied.rows.append(.init(row, bytes))
         }
         if applied.objects.count > 1 { applied.objects.sort { $0.key < $1.key } }
         for (key, old) in change.rows { swap(key, old, &applied) }
     }
 
-    /// Replaces a row's bytes in the digest and in the pending writes.
+    /// Replaces a row's bytes in the digest, and notes the row if they differ.
     private mutating func swap(_ key: RowKey, _ old: [UInt8]?, _ applied: inout Applied) {
         let new = row(key)
         guard new != old else { return }
         if let old { sum.subtract(StateDigest(of: old, named: key)) }
         if let new { sum.add(StateDigest(of: new, named: key)) }
-        applied.rows.append(.init(key, new))
+        applied.rows.append(key)
     }
 
     private func check(_ condition: Transaction.Precondition) -> Outcome? {

@@ -173,9 +173,7 @@ extension ClusterState {
         keys += authorities.keys.sorted().map(RowKey.authority)
         keys += self.keys.keys.sorted().map(RowKey.key)
         keys += sessions.clients.keys.sorted().map(RowKey.session)
-        for (client, session) in sessions.clients.sorted(by: { $0.key < $1.key }) {
-            keys += session.answers.map { RowKey.answer(client, $0.serial) }
-        }
+        keys += sessions.clients.keys.sorted().flatMap(sessions.answerKeys)
         keys += leases.keys.sorted().map(RowKey.lease)
         keys += stateKeys.keys.sorted().map(RowKey.stateKey)
         return keys

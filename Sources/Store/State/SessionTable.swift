@@ -73,10 +73,7 @@ struct SessionTable: Sendable {
         return client
     }
 
-    /// The keys of a session's rows; none if the session doesn't exist.
-    func rowKeys(of client: UInt64) -> [RowKey] {
-        clients[client].map { [.session(client)] + $0.answers.map { .answer(client, $0.serial) } } ?? []
-    }
+    func answerKeys(of client: UInt64) -> [RowKey] { clients[client]?.answers.map { .answer(client, $0.serial) } ?? [] }
 
     /// Returns the recorded answer, or `nil` if there is none.
     func answer(_ client: UInt64, _ serial: UInt64) -> Outcome? {
