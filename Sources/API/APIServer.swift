@@ -19,7 +19,7 @@ package final class APIServer: Sendable {
     private let tls: Mutex<TLSContext>
     private let servers = Mutex<[HTTPServer]>([])
 
-    /// The certificate that each client presented last, by name.
+    /// The certificate of each client's newest connection, by name.
     package let clients = Mutex<[String: Certificate]>([:])
 
     package init(_ node: any NodeInterface, tls: TLSContext) {

@@ -37,8 +37,7 @@ final class Put: Sendable {
     /// Submits the change, and waits for the nodes if the call wants that.
     func reply(to call: Call, _ node: any ReplicatedNode) async throws -> Reply {
         let revision = try revision(of: try await replica.submit([.put(object)], preconditions: conditions))
-        let waited = try await ObjectEndpoints.wait(call, revision, node)
-        return try ObjectEndpoints.reply(object.key, replica.state, status, waited, caller: caller)
+        return try currentObject(try await ObjectEndpoints.wait(call, revision, node))
     }
 
     /// Submits the change, and replies without a task.
@@ -52,12 +51,23 @@ final class Put: Sendable {
 
     private func reply(_ answer: Answer) throws -> Reply {
         let revision = try revision(of: answer.outcome)
-        // Only the reply about a bridge needs other objects. A copy of the state would make the next change copy parts of it.
         guard let change = answer.changes.first, let saved = change.object, saved.kind != Bridge.kind else {
-            return try ObjectEndpoints.reply(object.key, replica.state, status, caller: caller)
+            return try currentObject(nil)
         }
         return ObjectEndpoints.reply(
             saved, .init(created: change.created, modified: revision), in: nil, status, nil, caller)
+    }
+
+    /// Replies with the object as it is now.
+    private func currentObject(_ wait: WaitAnswer?) throws -> Reply {
+        let key = object.key
+        // Only the reply about a bridge needs other objects. A copy of the state would make the next change copy parts of it.
+        if key.kind != Bridge.kind,
+            case (let saved?, let version) = replica.withState({ ($0.topology[key], $0.version(of: key)) })
+        {
+            return ObjectEndpoints.reply(saved, version, in: nil, status, wait, caller)
+        }
+        return try ObjectEndpoints.reply(key, replica.state, status, wait, caller: caller)
     }
 
     private func revision(of outcome: Outcome) throws(APIError) -> UInt64 {

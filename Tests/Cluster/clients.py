@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What HTTP clients do, with the clients that do it: curl, OpenSSL, Python, ApacheBench's kind of HTTP/1.0, socat.   clients.py BINARY"""
 import email.utils
+import http.client
 import json
 import os
 import re
@@ -218,6 +219,45 @@ def encrypted(c):
     check("OpenSSL sees no unexpected end", "200 OK" in done.stdout and "unexpected eof" not in done.stderr)
 
 
+def changes(c):
+    def put(path, body="{}", field=""):
+        return f"PUT /v1/{path} HTTP/1.1\r\nHost: x\r\n{field}Content-Length: {len(body)}\r\n\r\n{body}"
+
+    def answers(tenant, query):
+        mac = '{"mac":"02:00:00:00:00:01"}'
+        requests = [("bridges/T/b",), ("ports/T/b/p",), ("ports/T/b/p", mac), ("ports/T/b/p", mac), ("ports/T/b/q", mac),
+                    ("ports/T/b/p", "{}", "If-Match: 1\r\n"), ("ports/T/b/p", "{"), ("ports/T/none/p",)]
+        text = talk(c, "".join(put(path.replace("T", tenant) + query, *rest) for path, *rest in requests), half=True)
+        return re.findall(r"HTTP/1.1 (\d+)", text), re.sub(rf"Date: .*|\d+|{tenant}|\"mac\":\"[^\"]*", "", text)
+
+    # A leader answers a change without query parameters by a shorter path.
+    plain, asked = answers("plain", ""), answers("asked", "?wait=false")
+    check("changes in one piece are answered in turn", plain[0] == ["201", "201", "200", "200", "422", "412", "400", "422"])
+    check("and alike with and without a query", plain == asked)
+
+
+def keys(c):
+    context = ssl.create_default_context(cafile=f"{c.data('n1')}/authorities.pem")
+    context.check_hostname = False
+    link = http.client.HTTPSConnection("127.0.0.1", c.ports["n1"][1], context=context, timeout=10)
+    link.connect()
+    link.auto_open = False
+
+    def status(key):
+        link.request("PUT", "/v1/routers/t/keyed", "{}", {"Authorization": f"Bearer {key}"} if key else {})
+        answer = link.getresponse()
+        answer.read()
+        return answer.status
+
+    writer, reader = (c.ask("n1", "cluster", "keys", "create", role, "--role", role) for role in ("operator", "viewer"))
+    wrong = writer[:-1] + ("1" if writer.endswith("0") else "0")
+    check("each request of a connection counts by its own key",
+          [status(key) for key in (writer, None, writer, reader, writer, wrong, writer)] == [201, 401, 200, 403, 200, 401, 200])
+    c.ask("n1", "cluster", "keys", "delete", "operator")
+    check("a deleted key is refused on an open connection too", status(writer) == 401)
+    link.close()
+
+
 def many(c):
     resource.setrlimit(resource.RLIMIT_NOFILE, (2048, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     links = [socket.socket(socket.AF_UNIX) for _ in range(1100)]
@@ -261,7 +301,7 @@ cluster = Cluster(os.path.abspath(sys.argv[1]), directory, 17700)
 try:
     cluster.found("n1")
     wait_for(lambda: cluster.leader() == "n1", 20, "a leader")
-    for part in (heads, in_turn, queries, watching, bodies, large, encrypted, many, ending):
+    for part in (heads, in_turn, queries, watching, bodies, large, encrypted, changes, keys, many, ending):
         part(cluster)
     finish()
 finally:

@@ -46,7 +46,7 @@ extension Replica {
         }
     }
 
-    /// The same without a task. Either throws, or calls `finish` once, on any thread. `finish` must not block.
+    /// Submits a change without a task. Either throws, or calls `finish` once, on any thread. `finish` must not block.
     package func submit(
         _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition],
         finish: @escaping @Sendable (Result<Answer, any Error>) -> Void

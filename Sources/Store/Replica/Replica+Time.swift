@@ -29,8 +29,9 @@ struct TickClock: Sendable {
 extension Replica {
     /// Longest time between two checks of pending requests, in ticks.
     private static let longestPause = 10
-    /// Time between two writes of the state's rows to its file, in ticks.
-    private static let flushTicks = 100
+    /// Time between two writes of the state's rows to its file, in ticks. A node that is killed restarts with a state that much older.
+    /// The upper bound holds for more than 1,000 entries a second, where most writes of a row would be outdated at once.
+    private var flushTicks: Int { min(max(20, unflushed / 10), 100) }
 
     func step(_ input: Input) {
         countTicks()
@@ -54,7 +55,7 @@ extension Replica {
     private func applyCommitted() {
         guard !committed.isEmpty else { return }
         let entries = committed
-        (committed, isUnflushed) = ([], true)
+        (committed, unflushed) = ([], unflushed + entries.count)
         stateApplier.apply(entries)
     }
 
@@ -86,8 +87,8 @@ extension Replica {
         tickSubmissions()
         tickBarriers()
         reconcileMembers()
-        if ticksSinceFlush >= Replica.flushTicks, isUnflushed {
-            (ticksSinceFlush, isUnflushed) = (0, false)
+        if ticksSinceFlush >= flushTicks, unflushed > 0 {
+            (ticksSinceFlush, unflushed) = (0, 0)
             stateApplier.flushLater()
         }
         wake(in: pause)
@@ -98,7 +99,7 @@ extension Replica {
         if isGathering || !waitingBarriers.isEmpty { return 1 }
         // The only member of a cluster owes no heartbeats.
         let isAlone = raft.status.role == .leader && raft.members.all.count == 1
-        if isAlone, !isUnflushed, submissions.isEmpty, stateApplier.applied == raft.last.index {
+        if isAlone, unflushed == 0, submissions.isEmpty, stateApplier.applied == raft.last.index {
             return configuration.options.electionTicks
         }
         return max(1, min(raft.quietTicks, Replica.longestPause))

@@ -10,8 +10,8 @@ import Wire
 
 /// A member of the cluster: ``Raft`` with disks, clock and network.
 ///
-/// Consensus and connections run on one event loop, which never blocks. The log, the state and snapshots have a thread each. So
-/// heartbeats go out on time, however slow the disks are.
+/// Consensus and connections run on one event loop, which never blocks. The log, the state and snapshots have a thread each for
+/// long work. So heartbeats go out on time, however slow the disks are.
 package final class Replica: @unchecked Sendable {  // mutable state is confined to `loop` or has a lock
     /// The configuration of a replica.
     package struct Configuration: Sendable {
@@ -83,8 +83,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     var timer: Scheduled<Void>?
     var isRetired = false
     var ticksSinceFlush = 0
-    /// Whether entries were applied since the state's file was last brought up to date.
-    var isUnflushed = false
+    /// Entries that were applied since the state's file was last brought up to date.
+    var unflushed = 0
     var alarms: [String: String] = [:]
     /// Nodes with the role of a voter, as of the last change of the cluster.
     var voters: Set<NodeID> = []
@@ -352,6 +352,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             follow(stateApplier.state)
             // Keys and members are used without asking the leader first.
             step(.announce)
+            // A node that restarts without a leader must not accept a deleted key.
+            stateApplier.flushLater()
         }
         for one in applied {
             guard let session = one.session, let outcome = one.outcome, isOwn(session.client) else { continue }

@@ -5,7 +5,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// The applied state. Entries are applied on a thread of its own, and readers get the latest value.
+/// The applied state. Entries are applied as jobs of a ``SerialThread``, and readers get the latest value.
 final class StateApplier: Sendable {
     /// Entries are applied in place, so that only values held by readers are copied. A reader waits for one entry at most.
     private let current: Mutex<ClusterState>
@@ -75,7 +75,7 @@ final class StateApplier: Sendable {
     /// The last applied entry. Never blocks.
     var applied: LogIndex { appliedIndex.load(ordering: .sequentiallyConsistent) }
 
-    /// Calls `body` with the state, on the thread that applies entries.
+    /// Calls `body` with the state, after all entries that wait.
     func read(_ body: @escaping @Sendable (ClusterState) -> Void) {
         thread.add { [self] in body(state) }
     }
@@ -84,9 +84,9 @@ final class StateApplier: Sendable {
 
     /// Applies entries. Those that arrive while the thread is busy are applied together.
     ///
-    /// A single change of a port takes less time than waking the thread, so the caller applies it.
+    /// The caller applies a single ``briefChange(in:)`` itself: that saves its client the time of waking the thread.
     func apply(_ entries: [Entry]) {
-        if entries.count == 1, let command = StateApplier.changeOfPort(in: entries[0]),
+        if entries.count == 1, let command = briefChange(in: entries[0]),
             thread.runIfIdle({ applyNow(entries, decoded: command) })
         {
             return
@@ -98,10 +98,15 @@ final class StateApplier: Sendable {
         if isFirst { thread.add { [self] in applyWaiting() } }
     }
 
-    private static func changeOfPort(in entry: Entry) -> Transaction? {
+    /// Ports up to which a walk over all of them, as for a duplicate address, takes a few milliseconds at most.
+    private static let fewPorts = 2048
+
+    /// The command of an entry that only puts a machine's port, in a small topology. That usually takes 20 µs.
+    private func briefChange(in entry: Entry) -> Transaction? {
         guard entry.size < 1024, case .command(let bytes) = entry.content,
-            let command = try? Transaction(decoding: bytes),
-            command.operations.count == 1, case .put(let object) = command.operations[0], object.kind == Port.kind
+            let command = try? Transaction(decoding: bytes), command.operations.count == 1,
+            case .put(let object) = command.operations[0], let port = object.as(Port.self), port.kind == .bridge,
+            port.peer == nil, current.withLockIfAvailable({ $0.topology.ports.count <= StateApplier.fewPorts }) == true
         else { return nil }
         return command
     }
