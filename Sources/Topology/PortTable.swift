@@ -115,11 +115,11 @@ package struct PortTable: Sendable, Equatable {
     }
 
     /// The station at a bridge port: the linked router port, or else the machine. Trunks and links between bridges
-    /// declare no station.
+    /// declare no station. Nor does a link that the router port doesn't name: its changes wouldn't reach the index.
     func station(of port: Port) -> (station: Port, vlan: UInt16)? {
         guard port.kind == .bridge, case .access(let vlan) = port.vlan else { return nil }
         guard case .peer(let other) = port.attachment else { return (port, vlan) }
-        guard let peer = self[other], peer.kind == .router else { return nil }
+        guard let peer = self[other], peer.kind == .router, peer.peer == port.path else { return nil }
         return (peer, vlan)
     }
 

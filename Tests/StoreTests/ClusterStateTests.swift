@@ -211,6 +211,27 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
         }
     }
 
+    /// A restarted node counts afresh. If a running one counted less, the two would decide differently.
+    @Test func `a refused link doesn't hide the owner of an address`() throws {
+        var state = ClusterState()
+        let (bridge, router) = (DevicePath(tenant: "t", name: "b"), DevicePath(tenant: "t", name: "r"))
+        func port(_ device: DevicePath, _ name: String, peer: PortPath? = nil) -> Transaction.Operation {
+            var port = Port(path: PortPath(device: device, name: name), kind: device == router ? .router : .bridge)
+            port.attachment = peer.map(Attachment.peer) ?? .none
+            port.addresses =
+                peer == nil ? [InterfaceAddress(IPAddress(IPv4Address(bits: 0x0a00_0001)), length: 24)] : []
+            return .put(.port(port))
+        }
+        func isDone(_ operations: Transaction.Operation...) throws -> Bool {
+            let index = state.applied.index + 1
+            return try state.apply(entry(index, Transaction(time: 1, operations: operations))).outcome == .done(index)
+        }
+        #expect(
+            try isDone(.put(.bridge(Bridge(path: bridge))), .put(.router(Router(path: router))), port(bridge, "first")))
+        #expect(try !isDone(port(bridge, "link", peer: PortPath(device: router, name: "end")), port(router, "end")))
+        #expect(try !isDone(port(bridge, "second")))
+    }
+
     @Test func `what is asked again is done once and answered alike`() throws {
         var state = ClusterState()
         func put(_ serial: UInt64, floor: UInt64 = 1) -> Transaction {
