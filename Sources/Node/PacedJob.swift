@@ -35,8 +35,9 @@ final class PacedJob: Sendable {
 /// The job takes a quarter of the time and a tenth of a processor at most, as far as ``rests`` allows. The longer requests keep
 /// coming, the more of them share a run: a short burst is served at once, a storm cheaply.
 struct Pace {
-    /// The upper bound is the longest delay of an update.
     static let rests: ClosedRange<UInt64> = 5_000_000...50_000_000
+    /// The longest delay of an update. Only a storm of 0.8 s reaches it, and only if a fiftieth of a processor isn't enough.
+    static let longestRest: UInt64 = 100_000_000
     private(set) var due: UInt64 = 0
     /// Followers apply a series of changes once a tick, so a run this soon after a rest continues the series.
     private static let gap: UInt64 = 10_000_000
@@ -46,7 +47,8 @@ struct Pace {
     /// - Parameter computing: the part of the run in which its thread had a processor. Otherwise it waited, as for packet threads.
     mutating func ran(_ run: Range<UInt64>, computing: UInt64) {
         if !(due..<due + Self.gap).contains(run.lowerBound) { busySince = run.lowerBound }
-        let rest = max(3 * (run.upperBound - run.lowerBound), 9 * computing, (run.upperBound - busySince) / 8)
-        due = run.upperBound + min(max(rest, Self.rests.lowerBound), Self.rests.upperBound)
+        let usual = min(max(3 * (run.upperBound - run.lowerBound), 9 * computing), Self.rests.upperBound)
+        let longest = min(max(Self.rests.upperBound, 49 * computing), Self.longestRest)
+        due = run.upperBound + max(Self.rests.lowerBound, usual, min((run.lowerBound - busySince) / 8, longest))
     }
 }

@@ -33,6 +33,17 @@ import Testing
         #expect(pace.due == now + 5 * Self.millisecond)
     }
 
+    /// Microseconds of computing in each run, and milliseconds of the rest.
+    @Test(arguments: [(500, 50), (1500, 73), (3000, 100), (40_000, 100)] as [(UInt64, UInt64)])
+    func onlyCostlyRunsRestLongerInALongStorm(computing: UInt64, rest: UInt64) {
+        var (pace, now) = (Pace(), UInt64(0))
+        for _ in 0..<60 {
+            now = pace.due + computing * 1000
+            pace.ran(pace.due..<now, computing: computing * 1000)
+        }
+        #expect((pace.due - now) / Self.millisecond == rest)
+    }
+
     @Test func requestsDuringARunShareExactlyOneMore() throws {
         let thread = try SerialThread("paced")
         let job = try PacedJob(on: thread)
