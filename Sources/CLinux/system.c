@@ -101,6 +101,17 @@ int cl_interface_index(const char *name)
     return result < 0 ? result : ifr.ifr_ifindex;
 }
 
+uint64_t cl_network_namespace(void)
+{
+    uint64_t cookie = 0;
+    socklen_t size = sizeof cookie;
+    int probe = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (probe < 0) return UINT64_MAX;
+    getsockopt(probe, SOL_SOCKET, SO_NETNS_COOKIE, &cookie, &size);
+    close(probe);
+    return cookie;
+}
+
 int cl_interface_mtu(const char *name)
 {
     struct ifreq ifr = {0};

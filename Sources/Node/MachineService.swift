@@ -103,10 +103,10 @@ final class MachineService: NodeService {
     /// The port with its machine's MAC; `nil` if nothing changes.
     private func learned(_ mac: MACAddress, at path: PortPath, _ topology: Topology) -> Port? {
         guard var port = topology.ports[path], port.learnsMAC, port.awaitsMAC || port.learnedAt != nil,
-            case .exterior(context.name, let interface) = port.attachment, let mark = interfaceMark(interface)
+            case .exterior(context.name, let interface) = port.attachment, let mark = InterfaceMark(interface)
         else { return nil }
-        if port.learnedAt == mark, port.mac == mac || !port.security.isEmpty { return nil }
-        (port.mac, port.learnedAt) = (mac, mark)
+        if mark.matches(port.learnedAt), port.mac == mac || !port.security.isEmpty { return nil }
+        (port.mac, port.learnedAt) = (mac, mark.value)
         return port
     }
 
@@ -115,10 +115,10 @@ final class MachineService: NodeService {
         topology.ports.bound(to: context.name).flatMap { interface, paths in
             paths.compactMap { path in
                 guard pending[path] == nil, var port = topology.ports[path], let learnedAt = port.learnedAt,
-                    let mark = interfaceMark(interface), mark != learnedAt
+                    let mark = InterfaceMark(interface), !mark.matches(learnedAt)
                 else { return nil }
                 // 0: the port moved here together with its machine.
-                if learnedAt == 0 { port.learnedAt = mark } else { port.forgetMAC() }
+                if learnedAt == 0 { port.learnedAt = mark.value } else { port.forgetMAC() }
                 return port
             }
         }

@@ -127,6 +127,8 @@ void cl_eventfd_signal(int fd);
 void cl_eventfd_drain(int fd);
 uint64_t cl_monotonic_ns(void);
 
+// A number for the thread's network namespace that no other gets until a reboot. 0 before Linux 5.14; UINT64_MAX on failure.
+uint64_t cl_network_namespace(void);
 int cl_interface_index(const char *name);
 int cl_interface_mtu(const char *name);
 int cl_interface_up(const char *name);

@@ -70,7 +70,7 @@ package struct Port: Sendable, Equatable {
         get { storage.fields.allowed }
         set { ownStorage().fields.allowed = newValue }
     }
-    /// The interface where ``mac`` was learned from the machine, by its mark (`interfaceMark`). 0: the port moved together with
+    /// The interface where ``mac`` was learned from the machine, by its mark (`InterfaceMark`). 0: the port moved together with
     /// its machine, and the new host hasn't marked the interface yet. `nil`: the MAC wasn't learned.
     package var learnedAt: UInt32? {
         get { storage.fields.learnedAt }
