@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Consensus
 import Endpoints
 import Fields
 import HTTP
@@ -75,6 +76,12 @@ extension ChangeEndpoints {
             continuation.onTermination = { _ in task.cancel() }
         }
         var revision = start ?? replica.state.topology.revision
+        // A cluster that was restored from a snapshot counts on from there. Its changes up to that revision would go unreported.
+        if revision > replica.state.applied.index, (try? await replica.barrier()) != nil,
+            case let state = replica.state, revision > state.applied.index
+        {
+            return try await send(WatchEvents.event("compacted", state.topology.revision))
+        }
         try await send(WatchEvents.event("progress", revision))
         for await isNews in Self.merge(news, clock) {
             guard isStillKnown() else { return }

@@ -136,6 +136,8 @@ def watching(c):
           events("-H", f"Last-Event-ID: {changes[1]['id']}", watch)[1] == names)
     check("the id is the revision: behind it nothing is told twice",
           events(watch.replace(f"revision={start}", f"revision={changes[2]['id']}"))[1] == [])
+    check("a revision that the cluster doesn't have, as after a restore, means to read everything again",
+          [(event["event"], event["id"]) for event in events("/v1/watch?seconds=0&revision=99999")[0]] == [("compacted", changes[2]["id"])])
     check("an id that is none is refused", curl(c, "-H", "Last-Event-ID: x", watch)[0] == 400)
 
 
