@@ -180,6 +180,16 @@ struct ChangeEndpoints {
         var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
             "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
         }
+        for item in plan.items {
+            guard let host = item.object?.as(Host.self), state.node(named: host.name) != nil,
+                let old = state.topology.hosts[host.name]?.tunnelAddresses
+            else { continue }
+            for (zone, address) in host.tunnelAddresses where old[zone] ?? address != address {
+                notes.append(
+                    "this moves the tunnels of \(host.name) to \(address): its machines are cut off unless it has that address"
+                )
+            }
+        }
         notes += manifest.topology.warnings(of: tenants)
         if manifest.lab != nil {
             notes.append("the lab part is for selvage lab: its hosts and machines are ignored here")

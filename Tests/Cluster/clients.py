@@ -238,6 +238,14 @@ def changes(c):
     check("and alike with and without a query", plain == asked)
 
 
+def old_export(c):
+    def note(address):
+        return c.request("n1", "POST", "/v1/apply?keep=true", f"hosts: {{ n1: {{ address: {address} }} }}\ntenants: {{ seen: {{ bridges: {{ a: {{}} }} }} }}")[1].get("note", "")
+
+    note("127.0.0.1")
+    check("a manifest that moves a node's tunnels says so", note("127.0.0.1") == "" and "tunnels of n1 to 127.0.0.2" in note("127.0.0.2"))
+
+
 def keys(c):
     context = ssl.create_default_context(cafile=f"{c.data('n1')}/authorities.pem")
     context.check_hostname = False
@@ -303,7 +311,7 @@ cluster = Cluster(os.path.abspath(sys.argv[1]), directory, 17700)
 try:
     cluster.found("n1")
     wait_for(lambda: cluster.leader() == "n1", 20, "a leader")
-    for part in (heads, in_turn, queries, watching, bodies, large, encrypted, changes, keys, many, ending):
+    for part in (heads, in_turn, queries, watching, bodies, large, encrypted, changes, old_export, keys, many, ending):
         part(cluster)
     finish()
 finally:

@@ -133,7 +133,9 @@ extension ClusterState {
                     [
                         Problem(
                             node.name, "\(address) is the address of node \(other.name)",
-                            remedy: "give each node an address and ports of its own")
+                            remedy:
+                                "use another address or other ports; if \(other.name) is gone: selvage cluster remove \(other.name)"
+                        )
                     ])
             }
         }
