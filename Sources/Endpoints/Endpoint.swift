@@ -60,7 +60,7 @@ package struct Endpoint: Sendable {
         }
     }
 
-    /// A second handler, for brief requests without query parameters. It needs no task, which saves a tenth of their time.
+    /// A second handler, for brief requests without query parameters. It saves them the making and resuming of a task.
     package struct Shortcut: Sendable {
         /// Whether a request that has arrived by now can take the shortcut.
         let isOpen: @Sendable () -> Bool

@@ -81,7 +81,7 @@ final class Put: Sendable {
         }
     }
 
-    /// Of two ports with one interface the log blames the later by name, which may be the one that has it.
+    /// Blames this port for a taken interface. The log blames the later of the two by name, which may be the holder.
     private var takenInterface: APIError? {
         guard caller.tenant == nil, let place = object.as(Port.self)?.binding,
             let holder = replica.state.topology.port(at: place), holder.key != object.key

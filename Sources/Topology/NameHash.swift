@@ -7,7 +7,8 @@ protocol NameKey: Hashable {
 }
 
 extension NameKey {
-    /// Dictionaries, sets and trees call this, and skip the ``Hasher``.
+    /// Each key returns this from `_rawHashValue(seed:)`, which dictionaries, sets and trees call in place of a `Hasher`. That
+    /// requirement of `Hashable` is undocumented, so `hash(into:)` has to be correct too.
     @inline(__always)
     func hash(seed: Int) -> Int {
         var hash = NameHash(seed: seed)
