@@ -19,6 +19,7 @@ import time
 from cluster import Cluster, Refused, wait_for
 
 FIXTURES = pathlib.Path(__file__).resolve().parent.parent / "StoreTests" / "Fixtures"
+RELEASES = FIXTURES.parents[2] / "RELEASES"
 # Fields of /v1/cluster that are about the running node, not about stored data.
 VOLATILE = {
     "term", "lastIndex", "firstIndex", "commitIndex", "appliedIndex", "digest", "writeMedianMilliseconds",
@@ -174,9 +175,9 @@ def open_release(binary, release):
 def main():
     isolate()
     binary = os.path.abspath(sys.argv[1])
-    releases = [pathlib.Path(path).resolve() for path in sys.argv[2:]] or sorted(
-        path for path in FIXTURES.iterdir() if path.name.replace(".", "").isdigit())
-    assert releases, f"{FIXTURES} has no release"
+    releases = [pathlib.Path(path).resolve() for path in sys.argv[2:]] or [
+        FIXTURES / line.split()[0] for line in RELEASES.read_text().splitlines() if line[:1].isdigit()]
+    assert releases, f"{RELEASES} has no release"
     for release in releases:
         open_release(binary, release)
     print(f"{passed} passed, 0 failed")

@@ -26,7 +26,7 @@ enum Releases {
         var known: [String: Int]
     }
 
-    @Test func `the first release with files is among them`() { #expect(Releases.all.contains("0.2.0")) }
+    @Test func `the releases with files are among them`() { #expect(Releases.all.starts(with: ["0.2.0", "0.3.0"])) }
 
     @Test(arguments: Releases.all) func `every row in the journal of a release is read and known`(
         _ release: String

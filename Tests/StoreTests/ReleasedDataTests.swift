@@ -33,7 +33,7 @@ enum Releases {
         return state
     }
 
-    @Test func `the first release with files is among them`() { #expect(Releases.all.contains("0.2.0")) }
+    @Test func `the releases with files are among them`() { #expect(Releases.all.starts(with: ["0.2.0", "0.3.0"])) }
 
     @Test(arguments: Releases.all) func `log, state and snapshot of a release hold what it exported`(
         _ release: String
@@ -53,13 +53,14 @@ enum Releases {
         #expect(SnapshotFile.encode(saved) == SnapshotFile.encode(state))
 
         let text = try String(contentsOfFile: "\(Releases.directory)/\(release)/export.yaml", encoding: .utf8)
-        let exported = try ManifestReader.read(text, file: "export.yaml", isBounded: false).topology
+        let exported = try ManifestReader.read(text, file: "export.yaml", isBounded: false)
+        // Manifests leave out what programs manage: ports of containers and of health checks, and Neutron's objects.
+        let drawn = state.topology.keys.filter { state.topology[$0]?.content.manager == nil }
+        #expect(Set(drawn).subtracting(exported.topology.keys).isEmpty)
         let plan = Plan(
-            from: exported, to: state.topology, tenants: Set(state.topology.tenants), others: Set(state.topology.keys))
-        // The cluster adds ports for health checks by itself: manifests leave them out.
-        let differences = plan.items.filter { item in
-            item.key.ownName != Port.monitorName
-        }
+            from: state.topology, to: exported.topology, tenants: Set(state.topology.tenants),
+            others: Set(exported.topology.keys))
+        let differences = plan.items.filter(\.isVisible)
         #expect(differences.isEmpty, "\(differences.map { "\($0.key): \($0.changes)" })")
     }
 }

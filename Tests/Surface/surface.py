@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""Lists the interface of a Selvage binary and compares it with that of the last release, released.txt.
+"""Lists the interface of a Selvage binary and compares it with those of the releases, VERSION.txt.
 
     surface.py write BINARY     prints the list
-    surface.py check BINARY     fails when something of released.txt is gone
+    surface.py check BINARY     fails when something that a release has is gone
 
 The list is read from the running program: commands, options, exit statuses, JSON output, HTTP routes with parameters and fields,
 metrics with labels, manifest keys. It has one fact a line, sorted. A `needs` line is an input that callers must give: a later
@@ -29,14 +29,20 @@ import time
 
 here = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(here.parent / "Cluster"))
-from cluster import Cluster, UnixConnection  # noqa: E402
+from cluster import Cluster, UnixConnection, wait_for  # noqa: E402
 
-RELEASED = here / "released.txt"
+VERSIONS = [line.split()[0] for line in (here / "../../RELEASES").read_text().splitlines() if line[:1].isdigit()]
 # How long a lab is watched for fields that appear with time. `check` stops as soon as it has seen all of the list.
 WRITE_SECONDS, CHECK_SECONDS = 12, 15
 
 # What `selvage get` lists.
 KINDS = "bridges routers ports hosts zones chains port-groups address-groups security-groups pools mirrors tenants nodes".split()
+
+# Lines that come from `of_changes`, and fields of its output that are there only at times.
+OF_CHANGES = re.compile(
+    "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|cluster (init|join|recover|upgrade|promote|demote"
+    "|transfer|remove|keys delete|snapshot save|snapshot restore)) ")
+TRANSIENT = ("gossip", "lastContactSeconds", "matchIndex", "replication", "problem", "wait.applied[]", "wait.lagging[]", "wait.unreachable[]")
 
 REACTIONS = {
     "command": "scripts call it: bring it back, or keep the old name as an alias",
@@ -53,7 +59,7 @@ REACTIONS = {
     "metric": "dashboards and alerts query it: bring it back with its old name and type",
     "label": "dashboards and alerts select by it: bring the label back",
     "manifest": "manifests have it: accept the key or value again",
-    "needs": "programs written for the last release don't give it: make it optional",
+    "needs": "programs written for a release don't give it: make it optional",
 }
 
 
@@ -590,6 +596,7 @@ class Lab:
         done = subprocess.run([self.binary, "cluster", "snapshot", "inspect", saved, "-o", "json"], capture_output=True, timeout=10)
         yield from (f"output selvage cluster snapshot inspect -o json {field}" for field in fields_of(json.loads(done.stdout)))
         yield from self.show("lab check --json")
+        yield from self.show("state diff --json", "h1", "h1")
         yield from events_of(self.get("h1", "/v1/watch?revision=1&seconds=0"))
         yield from self.events()
 
@@ -672,6 +679,7 @@ def of_lab(binary, directory, released):
         lab.partition()
         wanted = {line for line in released if re.match(r"output|metric|label|answer GET /v1/node/|exit selvage cluster \w+ with", line)}
         wanted -= {line for line in released if re.match(r"answer GET /v1/node/\w+ (\d+ application|200 any)", line)}
+        wanted -= {line for line in released if OF_CHANGES.match(line)}
         end = time.monotonic() + (CHECK_SECONDS if released else WRITE_SECONDS)
         while time.monotonic() < end:
             facts.update(lab.state())
@@ -682,12 +690,71 @@ def of_lab(binary, directory, released):
     return facts
 
 
+def of_changes(binary, directory, _):
+    """JSON output of the commands that change a cluster, from founding it to restoring it."""
+    work = tempfile.mkdtemp(dir=directory)
+    cluster = Cluster(binary, work)
+    manifest, saved = f"{work}/net.yaml", f"{work}/snapshot"
+    pathlib.Path(manifest).write_text(
+        "hosts: { h1: { address: 192.0.2.11 }, h2: { address: 192.0.2.12 } }\n"
+        "tenants: { far: { bridges: { default: { subnet: 10.0.1.0/24, ports: [spare] } } } }\n")
+    facts = set()
+
+    def show(name, *more, node="n1"):
+        arguments = [*name.split(), *more, "-o", "json"]
+        # A node refuses while the change before is under way.
+        text = wait_for(lambda: cluster.ask(node, *arguments), 30, name) if node else cluster.run(*arguments)
+        fields = (field for field in fields_of(json.loads(text)) if not field.startswith(TRANSIENT))
+        facts.update(f"output selvage {name} -o json {field}" for field in fields)
+
+    def place(name):
+        cluster.next_port = free_port()
+        return cluster.place(name)
+
+    def has_role(role):
+        return cluster.roles("n1").get("n2") == role and not cluster.status("n1").get("isChanging")
+
+    try:
+        show("check", manifest, node=None)
+        show("cluster init", *place("n1"), node=None)
+        cluster.start("n1")
+        wait_for(lambda: cluster.ask("n1", "apply", manifest), 20, "the first change")
+        show("bind", "far/default/spare", "h1", "tap0")
+        show("describe", "port", "far/default/spare")
+        show("topology")
+        show("export")
+        show("migrate", "far/default/spare", "h2")
+        show("unbind", "far/default/spare")
+        show("delete", "bridge", "far/default", "--cascade")
+        cluster.ask("n1", "cluster", "keys", "create", "reader")
+        show("cluster keys delete", "reader")
+        show("cluster snapshot save", saved)
+        show("cluster upgrade", "--yes")
+        show("cluster join", cluster.ask("n1", "cluster", "token", "--role", "learner"), *place("n2"), node=None)
+        cluster.start("n2")
+        wait_for(lambda: has_role("learner") and cluster.get("n2", "/readyz")[0] == 200, 30, "a second node")
+        show("cluster promote", "n2")
+        wait_for(lambda: has_role("voter"), 30, "a second voter")
+        show("cluster transfer", "n2")
+        show("cluster transfer", "n1")
+        show("cluster demote", "n2")
+        wait_for(lambda: has_role("learner"), 30, "a learner")
+        show("cluster remove", "n2", "--yes")
+        cluster.stop()
+        identity = json.loads(pathlib.Path(cluster.data("n1"), "node.json").read_text())
+        show("cluster recover", "--data", cluster.data("n1"), "--cluster", identity["cluster"], "--force", node=None)
+        show("cluster snapshot restore", saved, *place("n3"), node=None)
+    finally:
+        cluster.stop()
+    return facts
+
+
 def gather(binary, released=frozenset()):
     """The whole list of a binary."""
     directory = tempfile.mkdtemp(prefix="selvage-surface-")
     try:
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            parts = [pool.submit(part, binary, directory, released) for part in (of_lab, of_node)]
+            parts = [pool.submit(part, binary, directory, released) for part in (of_lab, of_node, of_changes)]
             return command_line(binary).union(*(part.result() for part in parts))
     finally:
         shutil.rmtree(directory)
@@ -744,19 +811,27 @@ def write(binary):
         print(f"{command}: prints JSON that surface.py doesn't read: add the command to Lab", file=sys.stderr)
 
 
+def listed(version):
+    """The list of a release."""
+    lines = (here / f"{version}.txt").read_text().splitlines()
+    return {plain(line) for line in lines if line and not line.startswith("#")}
+
+
 def check(binary):
-    released = {plain(line) for line in RELEASED.read_text().splitlines() if line and not line.startswith("#")}
+    releases = [listed(version) for version in VERSIONS]
+    released = set().union(*releases)
     facts = {plain(line) for line in gather(binary, released)}
     promises = {line for line in released if not line.startswith("needs ")}
     broken = [(line, "gone") for line in promises if not keeps(line, facts)]
-    broken += [(line, "new") for line in facts if line.startswith("needs ") and is_new_demand(line, released)]
+    demands = [line for line in facts if line.startswith("needs ")]
+    broken += [(line, "new") for line in demands if any(is_new_demand(line, release) for release in releases)]
     for line, what in sorted(broken):
         print(f"{what}: {line}\n    {REACTIONS[line.split(' ', 1)[0]]}")
     more = sorted(line for line in facts - released if not line.startswith("needs "))
     if more:
         print(f"new since the last release, which is fine: {len(more)}")
         print("\n".join(f"    {line}" for line in more[:20] + ["..."] * (len(more) > 20)))
-        print("add them to the list at the next release: Tests/Surface/surface.py write BINARY >Tests/Surface/released.txt")
+        print("the next release lists them: Tests/Surface/surface.py write BINARY >Tests/Surface/VERSION.txt")
     print(f"{len(promises) - sum(what == 'gone' for _, what in broken)} passed, {len(broken)} failed")
     return 1 if broken else 0
 

@@ -3,7 +3,7 @@
 """Writes the files that nodes of a release store, and what the release answers about them. Later versions have to open them:
 ReleasedDataTests, ReleasedJournalTests and Tests/Cluster/released.py do.
 
-    write.py BINARY DIRECTORY        as in: write.py selvage-0.2.0 Tests/StoreTests/Fixtures/0.2.0
+    write.py BINARY DIRECTORY        as in: write.py selvage-0.3.0 Tests/StoreTests/Fixtures/0.3.0
 
 objects.yaml has what is drawn, traffic.yaml the lab that the journal of flow state comes from. A kind, field, value or format that
 the release knows and the files lack is an error: add it to objects.yaml. Takes three minutes; needs the packages of `make test`.
@@ -36,10 +36,12 @@ from released import isolate, rows_known, start  # noqa: E402
 # Nodes do not start with an expired certificate: this one holds until its authority ends, ten years after the files were written.
 TEN_YEARS = str(3650 * 86400)
 # Formats by kind of object, see Sources/Topology/Frozen. The number of a kind is its code in the database.
+# Ports that a manifest binds have format 14. The files of 0.2.0 have the same ports in formats 7 to 12.
 FORMATS = {
-    1: ("bridge", {1, 2, 3, 4, 5, 6}), 2: ("router", {1, 2, 3, 4, 5, 13}), 3: ("port", {1, 2, 3, 5, 7, 8, 9, 10, 11, 12}),
+    1: ("bridge", {1, 2, 3, 4, 5, 6, 15}), 2: ("router", {1, 2, 3, 4, 5, 13}), 3: ("port", {1, 2, 3, 5, 14, 15}),
     4: ("host", {1, 2}), 5: ("zone", {1}), 6: ("chain", {1}), 7: ("port group", {1, 4}), 8: ("address group", {1}),
-    9: ("security group", {1}), 10: ("tenant", {1}), 11: ("pool", {1, 2}), 12: ("mirror", {1, 2}),
+    9: ("security group", {1}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14}), 12: ("mirror", {1, 2}),
+    13: ("resource of Neutron", {15}),
 }
 # Kinds of rows of state.db, see RowKey in Sources/Store/State/ClusterState+Rows.swift.
 ROWS = {
@@ -57,7 +59,7 @@ ACTIONS = {"accept", "drop", "reject", "return", "continue", "log", "jump", "dna
 # Described by the API, and in none of its answers: a default.
 UNSAID = {"ports.daemon: bird"}
 # Lists of the API that are not about stored data.
-NOT_STORED = ("/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export")
+NOT_STORED = ("/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces")
 # Joins a group of each family and stays in it.
 JOIN = """
 import socket, struct, time
@@ -143,6 +145,38 @@ def record_journal(binary, directory):
 
 # The cluster.
 
+def connect_machines(c):
+    """Stores what manifests don't have: a container's settings, a learned MAC, and resources of Neutron."""
+    container = {
+        "owner": "cni", "host": "h1", "interface": "sv1", "keep": 60, "next": {"host": "h2", "interface": "sv1"},
+        "addresses": ["10.0.1.60/24"],
+        "published": [{"protocol": "udp", "address": "192.0.2.1", "port": 53, "target": 5353},
+                      {"protocol": "tcp", "port": 80, "target": 8080}, {"protocol": "sctp", "port": 5000, "target": 5000}]}
+    answer = c.request("n1", "PUT", "/v1/ports/acme/web/container", container)
+    assert answer[0] == 201, answer
+
+    for command in ("link add tap9 type veth peer name machine address 52:54:00:00:00:09", "link set tap9 up", "link set machine up"):
+        subprocess.run(["ip", *command.split()], check=True)
+    assert c.request("n1", "PUT", "/v1/ports/acme/web/guest", {"addresses": ["10.0.1.61/24"]})[0] == 201
+    c.ask("n1", "bind", "acme/web/guest", "n1", "tap9", "--wait")
+
+    def is_learned():
+        subprocess.run(["arping", "-q", "-D", "-c", "1", "-w", "1", "-I", "machine", "10.0.1.61"], check=False)
+        return c.get("n1", "/v1/ports/acme/web/guest")[1]["macSource"] == "learned"
+
+    wait_for(is_learned, 30, "a learned MAC")
+
+    def create(kind, **fields):
+        status, answer = c.request("n1", "POST", f"/neutron/v2.0/{kind}s", {kind: fields})
+        assert status == 201, answer
+        return answer[kind]["id"]
+
+    network = create("network", name="private")
+    create("subnet", network_id=network, cidr="10.30.0.0/24", ip_version=4)
+    create("port", network_id=network)
+    create("router", name="edge")
+
+
 def history(c):
     """Has the cluster agree on whatever nodes and operators can ask for."""
     c.run("cluster", "init", *c.place("n1"), "--cluster", "fixture", "--certificate-seconds", TEN_YEARS)
@@ -163,6 +197,7 @@ def history(c):
     c.ask("n1", "apply", str(HERE / "objects.yaml"))
     wait_for(lambda: secrets() == ["active"], 30, "a secret for flow state")
     c.ask("n1", "state", "rotate")
+    connect_machines(c)
     # Objects that changed, and some that went.
     c.ask("n2", "unbind", "acme/web/vm1")
     c.ask("n2", "bind", "acme/web/vm1", "h1", "tap1")
@@ -184,7 +219,7 @@ def history(c):
     c.ask("n1", "cluster", "token", "--delete", spare.split(".")[1])
 
     first = authorities()
-    c.ask("n1", "cluster", "certs", "--rotate")
+    c.ask("n1", "cluster", "certs", "--rotate", "--grace-days", "0")
     wait_for(lambda: len(authorities()) == 1 and authorities().keys() != first.keys(), 60, "another authority")
     wait_for(lambda: secrets() == ["active"], 200, "the end of the first secret")
 
@@ -198,7 +233,7 @@ def history(c):
 
     # An authority retires as long as a node has a certificate of it: n2 ends before it gets another one.
     while True:
-        c.ask("n1", "cluster", "certs", "--rotate")
+        c.ask("n1", "cluster", "certs", "--rotate", "--grace-days", "0")
         wait_for(lambda: "retiring" in authorities().values(), 60, "an authority that retires")
         c.kill("n2")
         time.sleep(5)
