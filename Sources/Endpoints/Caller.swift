@@ -6,10 +6,15 @@ import Wire
 
 /// The identity behind a request.
 package struct Caller: Sendable {
-    /// A name for the log.
+    /// A name for errors and the log, such as `key deploy` or `certificate ann`.
     package var name: String
     /// `nil` for an unauthenticated caller.
     package var role: AccessRole?
+    /// See ``HTTPClient/origin``.
+    package var origin: String?
+
+    /// The name that is stored with a change, such as `key deploy (192.0.2.7)`.
+    package var author: String { origin.map { "\(name) (\($0))" } ?? name }
 
     package init(name: String, role: AccessRole?) { (self.name, self.role) = (name, role) }
 
@@ -28,7 +33,9 @@ package struct Caller: Sendable {
             // Nodes only read here. They propose changes over their own connections, as cluster members.
             (name, role) = ("node \(peer.node)", isMember ? .viewer : nil)
         case .client(let client):
-            if replica.withState({ client.cluster == $0.cluster?.id }) { (name, role) = (client.name, client.role) }
+            if replica.withState({ client.cluster == $0.cluster?.id }) {
+                (name, role) = ("certificate " + client.name, client.role)
+            }
         }
     }
 }

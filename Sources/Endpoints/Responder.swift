@@ -35,9 +35,9 @@ package final class APIResponder: Responder {
         self.identify = identify
     }
 
-    package func makeGate(for certificate: Certificate?) -> any RequestGate {
-        if let certificate { onCertificate(certificate) }
-        return Gate(self, certificate)
+    package func makeGate(for client: HTTPClient) -> any RequestGate {
+        if let certificate = client.certificate { onCertificate(certificate) }
+        return Gate(self, client)
     }
 
     package func reply(to fault: RequestFault) -> Reply {
@@ -54,7 +54,9 @@ package final class APIResponder: Responder {
         return .error(error)
     }
 
-    fileprivate func accept(_ head: HTTPRequestHead, _ credential: Credential) throws(APIError) -> AcceptedRequest {
+    fileprivate func accept(_ head: HTTPRequestHead, _ credential: Credential, from origin: String?) throws(APIError)
+        -> AcceptedRequest
+    {
         guard let target = RequestTarget(head.uri) else { throw APIError.badRequest("the path is not text") }
         let (candidates, names) = tree.find(target.path)
         let other = candidates.isEmpty ? foreign(head, target) : nil
@@ -74,7 +76,8 @@ package final class APIResponder: Responder {
         }
         // Open endpoints don't authenticate, so that a stale key can't fail there.
         let access = route.endpoint.access
-        let caller = access == .open ? Caller(name: "you", role: nil) : try identify(credential)
+        var caller = access == .open ? Caller(name: "you", role: nil) : try identify(credential)
+        caller.origin = origin
         switch access {
         case .open: break
         case .known, .operator:
@@ -93,7 +96,7 @@ package final class APIResponder: Responder {
             caller: caller, path: names, query: target.query,
             ifMatch: ifMatch.map { $0.hasSuffix("\"") ? String($0.dropLast()) : String($0) },
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
-        call.isStillKnown = { [identify] in (try? identify(credential))?.role == caller.role }
+        call.isStillKnown = { [identify, role = caller.role] in (try? identify(credential))?.role == role }
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }
@@ -104,12 +107,13 @@ package final class APIResponder: Responder {
 /// Remembers the credential of a connection's last request: hashing a key or reading a certificate takes a tenth of a request.
 private final class Gate: RequestGate {
     private let responder: APIResponder
-    private let certificate: Certificate?
+    private let client: HTTPClient
     private var last: (authorization: String?, credential: Credential)
 
-    init(_ responder: APIResponder, _ certificate: Certificate?) {
-        (self.responder, self.certificate) = (responder, certificate)
-        last = (nil, Credential(authorization: nil, certificate))
+    init(_ responder: APIResponder, _ client: HTTPClient) {
+        self.responder = responder
+        self.client = client
+        last = (nil, Credential(authorization: nil, client.certificate))
     }
 
     func admit(_ head: HTTPRequestHead) -> Admission {
@@ -117,8 +121,10 @@ private final class Gate: RequestGate {
         let field =
             head.headers.first(name: "authorization") ?? head.headers.first(name: "x-auth-token").map { "Bearer \($0)" }
         // In constant time: behind a proxy, the last key may be that of another client.
-        if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, certificate)) }
-        do { return .accepted(try responder.accept(head, last.credential)) } catch { return .refused(.error(error)) }
+        if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, client.certificate)) }
+        do { return .accepted(try responder.accept(head, last.credential, from: client.origin)) } catch {
+            return .refused(.error(error))
+        }
     }
 
     private func isSame(_ a: String?, _ b: String?) -> Bool {

@@ -43,9 +43,9 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var head = Framing()
     /// The part of the request's body received so far. Kept outside `state`, which is copied each time it is examined.
     private var body = ByteBuffer()
-    private var certificate: Certificate?
+    private var client = HTTPClient()
     /// Made for the first request, when the certificate is known.
-    private lazy var gate = responder.makeGate(for: certificate)
+    private lazy var gate = responder.makeGate(for: client)
     /// The connection closes after the current response.
     private var isLast = false
     /// Whether the response in progress is a stream.
@@ -318,7 +318,10 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     // MARK: - Other events
 
-    func handlerAdded(context: ChannelHandlerContext) { closeIfIdle(context) }
+    func handlerAdded(context: ChannelHandlerContext) {
+        client.origin = HTTPClient.origin(of: context.channel)
+        closeIfIdle(context)
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) { idleTimer.take()?.cancel() }
 
@@ -332,7 +335,7 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         switch (event, state) {
-        case (let event as TLSEstablished, _): certificate = event.peer
+        case (let event as TLSEstablished, _): client.certificate = event.peer
         case (is ServerStops, .answering(let task)):
             isLast = true
             // Only streams need cancelling: other responses end by themselves.

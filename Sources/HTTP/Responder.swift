@@ -6,9 +6,7 @@ import TLS
 /// The application behind an ``HTTPServer``. Called on event loops, so it must not block.
 package protocol Responder: Sendable {
     /// Called once for each connection, at its first request.
-    ///
-    /// - Parameter certificate: the client's certificate, if it presented one.
-    func makeGate(for certificate: Certificate?) -> any RequestGate
+    func makeGate(for client: HTTPClient) -> any RequestGate
     func reply(to fault: RequestFault) -> Reply
 }
 

@@ -5,6 +5,8 @@ import NIOCore
 package enum StoreLimits {
     /// Bytes of one command.
     package static let commandBytes = 4 << 20
+    /// Bytes of the name of a command's caller. Part of the command format.
+    package static let callerBytes = 200
     /// Bytes of one frame between nodes that know each other.
     static let frameBytes = 16 << 20
     /// Bytes of the first frame of a connection.

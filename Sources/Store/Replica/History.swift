@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Consensus
 import Synchronization
 import Topology
 
@@ -6,6 +7,10 @@ import Topology
 package struct HistoryEntry: Sendable {
     package var revision: UInt64
     package var changes: [Change]
+    /// Time of the request, in seconds since the Unix epoch.
+    package var time: Int64 = 0
+    /// See ``Transaction/caller``.
+    package var caller: String?
 
     /// A changed object.
     package struct Change: Sendable {
@@ -14,6 +19,14 @@ package struct HistoryEntry: Sendable {
         package var object: TopologyObject?
         /// The revision that created the object; 0 if it was deleted.
         package var created: UInt64
+    }
+}
+
+extension HistoryEntry {
+    init(_ applied: Applied, of command: Transaction?) {
+        self.init(
+            revision: applied.position.index, changes: applied.objects, time: command?.time ?? 0,
+            caller: command?.caller)
     }
 }
 

@@ -69,7 +69,7 @@ extension Replica {
 
     /// Adds a command to the next round.
     func enqueue(_ bytes: [UInt8], _ origin: Origin) {
-        guard mayLog(bytes) else { return refused([origin], .unsupportedCommand) }
+        guard let bytes = loggable(bytes) else { return refused([origin], .unsupportedCommand) }
         batch.append((bytes, origin))
         guard !isGathering else { return }
         isGathering = true

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Consensus
+import Linux
 import Topology
 
 /// Keeps commands out of the log that some member doesn't know: that member would have to stop.
@@ -18,11 +20,34 @@ extension Replica {
             "selvage cluster upgrade finishes it; afterwards no node can go back to the version before")
     }
 
-    /// Whether a leader may log a command. Its own state is the latest, so it decides what the node that proposed the command
-    /// checked before.
-    func mayLog(_ bytes: [UInt8]) -> Bool {
-        if Transaction.format(of: bytes) <= format { return true }
-        guard let transaction = try? Transaction(decoding: bytes) else { return false }
-        return Replica.refusal(of: transaction, stateApplier.state) == nil
+    /// Makes a command of this node.
+    ///
+    /// - Parameter caller: who asked for it; `nil` for the node itself.
+    func makeTransaction(
+        _ session: Transaction.SessionID, _ preconditions: [Transaction.Precondition],
+        _ operations: [Transaction.Operation], caller: String?
+    ) -> Transaction {
+        var transaction = Transaction(
+            session: session, time: wallSeconds(), preconditions: preconditions, operations: operations)
+        let known = withState { [id] state in
+            (format: state.format, caller: caller ?? "node \(state.nodes[id]?.name ?? id.description)")
+        }
+        transaction.setCaller(known.caller, clusterFormat: known.format)
+        return transaction
+    }
+
+    /// The command as a leader may log it; `nil` if it may not. Its own state is the latest, so it decides what the node
+    /// that proposed the command checked before.
+    func loggable(_ bytes: [UInt8]) -> [UInt8]? {
+        if Transaction.format(of: bytes) <= format { return bytes }
+        return Replica.loggable(bytes, stateApplier.state)
+    }
+
+    static func loggable(_ bytes: [UInt8], _ state: ClusterState) -> [UInt8]? {
+        guard var transaction = try? Transaction(decoding: bytes) else { return nil }
+        // The proposer may have applied the end of an upgrade before this leader.
+        transaction.setCaller(transaction.caller ?? "", clusterFormat: state.format)
+        // Encode it again: its first byte may claim a newer format than its contents need.
+        return refusal(of: transaction, state) == nil ? transaction.encode() : nil
     }
 }

@@ -29,11 +29,11 @@ extension Replica {
     /// session ensures that it takes effect only once.
     package func submit(
         _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition] = [],
-        timeout: TimeAmount = usualTimeout
+        caller: String? = nil, timeout: TimeAmount = usualTimeout
     ) async throws -> Outcome {
         var isRepeated = false
         while true {
-            let (serial, slot, mustRing) = try post(operations, preconditions, timeout)
+            let (serial, slot, mustRing) = try post(operations, preconditions, timeout, caller)
             defer { forget(serial) }
             if mustRing {
                 // Other tasks that are ready to submit join the same round.
@@ -68,12 +68,12 @@ extension Replica {
 
     /// Puts a change into the ``inbox``. The caller has to ``forget(_:)`` its serial afterwards.
     private func post(
-        _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition], _ timeout: TimeAmount
+        _ operations: [Transaction.Operation], _ preconditions: [Transaction.Precondition], _ timeout: TimeAmount,
+        _ caller: String? = nil
     ) throws -> (serial: UInt64, answer: AnswerSlot, mustRing: Bool) {
         let answer = AnswerSlot()
         guard let session = serials.withLock({ $0.begin(answer) }) else { throw StoreRefusal.busy }
-        let transaction = Transaction(
-            session: session, time: wallSeconds(), preconditions: preconditions, operations: operations)
+        let transaction = makeTransaction(session, preconditions, operations, caller: caller)
         let bytes = transaction.encode()
         if Transaction.format(of: bytes) > Transaction.baseFormat, let refusal = Replica.refusal(of: transaction, state)
         {

@@ -158,7 +158,7 @@ final class StateApplier: Sendable {
                 appliedIndex.store(entry.index, ordering: .sequentiallyConsistent)
                 store.dirty.note(result)
                 if !result.objects.isEmpty {
-                    changes.append(HistoryEntry(revision: entry.index, changes: result.objects))
+                    changes.append(HistoryEntry(result, of: command))
                 }
                 store.bytes += entry.size
                 applied.append(result)

@@ -78,6 +78,15 @@ extension ByteReader {
 
     mutating func time() throws(MalformedBytes) -> Int64 { Int64(bitPattern: try number()) }
 
+    /// Reads the name of a caller. An empty text stands for none.
+    mutating func caller() throws(MalformedBytes) -> String? {
+        let name = try text()
+        guard isPrintable(name, limit: StoreLimits.callerBytes) else {
+            throw MalformedBytes("a caller that is too long or isn't printable")
+        }
+        return name.isEmpty ? nil : name
+    }
+
     mutating func node() throws(MalformedBytes) -> NodeRecord {
         let id = NodeID(try number())
         let name = try text()

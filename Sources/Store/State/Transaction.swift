@@ -10,7 +10,11 @@ package struct Transaction: Sendable, Equatable {
     /// that doesn't support it would have to stop.
     ///
     /// The declarations of kinds and fields raise it by their `since`.
-    package static let format = ObjectKind.all.reduce(TopologyObject.recordFormat) { max($0, $1.newestFormat) }
+    package static let format = ObjectKind.all.reduce(callerFormat) { max($0, $1.newestFormat) }
+    /// The first format whose commands name their caller; the one of version 0.4.0.
+    package static let callerFormat: UInt8 = 5
+    /// The format of version 0.3.0.
+    static let formatOfVersion3: UInt8 = 4
     /// The first format with flow state keys.
     package static let stateKeysFormat: UInt8 = 2
     /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
@@ -20,12 +24,16 @@ package struct Transaction: Sendable, Equatable {
     /// The newest format that a program version supports. Newer versions than this one support at least this one's format.
     package static func format(ofVersion version: String) -> UInt8 {
         let parts = version.split(separator: ".").map { Int($0) ?? 0 }
-        return (parts.first ?? 0, parts.dropFirst().first ?? 0) < (0, 3) ? baseFormat : format
+        switch (parts.first ?? 0, parts.dropFirst().first ?? 0) {
+        case (0, ..<3): return baseFormat
+        case (0, 3): return formatOfVersion3
+        default: return format
+        }
     }
 
     /// The oldest format that can hold the command.
     package var format: UInt8 {
-        var format = Transaction.firstFormat
+        var format = caller == nil ? Transaction.firstFormat : Transaction.callerFormat
         for case .revision(let key, _) in preconditions { format = max(format, key.kind.since) }
         for operation in operations { format = max(format, operation.format) }
         return format
@@ -37,6 +45,8 @@ package struct Transaction: Sendable, Equatable {
     package var session: SessionID
     /// Time of the request, in seconds since the Unix epoch. Token expiry is checked against it, so all nodes decide alike.
     package var time: Int64
+    /// Who asked for the change, as the node that proposed it reports. `nil` in clusters of formats that lack it.
+    package private(set) var caller: String?
     package var preconditions: [Precondition]
     /// Applied in order.
     package var operations: [Operation]
@@ -49,6 +59,16 @@ package struct Transaction: Sendable, Equatable {
         self.time = time
         self.preconditions = preconditions
         self.operations = operations
+    }
+
+    /// Names the caller, if the cluster logs callers or this command makes it do so. A caller never raises the format
+    /// that the cluster needs, so it is never the reason for a refusal.
+    package mutating func setCaller(_ name: String, clusterFormat: UInt8) {
+        caller = nil
+        guard clusterFormat >= Transaction.callerFormat || format >= Transaction.callerFormat, !name.isEmpty else {
+            return
+        }
+        caller = printable(name, limit: StoreLimits.callerBytes)
     }
 
     /// Permanent identifier of a request. A retry uses the same one.
@@ -133,11 +153,13 @@ extension Transaction {
     /// Encodes the command for the log.
     package func encode() -> [UInt8] {
         var out = ByteWriter()
+        let format = format
         out.number(format)
         out.number(session.client)
         out.count(session.serial)
         out.count(session.floor)
         out.number(UInt64(bitPattern: time))
+        if format >= Transaction.callerFormat { out.text(caller ?? "") }
         // Loops, because `list` would run unspecialized.
         out.count(preconditions.count)
         for condition in preconditions {
@@ -168,6 +190,7 @@ extension Transaction {
         session = SessionID(
             client: try reader.number(), serial: try reader.longCount(), floor: try reader.longCount())
         time = Int64(bitPattern: try reader.number())
+        caller = format >= Transaction.callerFormat ? try reader.caller() : nil
         preconditions = []
         for _ in 0..<(try reader.count()) {
             switch try reader.number(UInt8.self) {
