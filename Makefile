@@ -79,6 +79,7 @@ floors: build setup-test     ## what a simulated packet costs, and a node's memo
 cluster: build setup-test    ## real nodes; founding, failing, strangers, recovery, the service; WRITES (2000) while nodes are killed
 	/usr/bin/python3 Tests/Cluster/life.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/clients.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/credentials.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))

@@ -254,7 +254,7 @@ let package = Package(
         tests("Machines", ["Wire", "Fields", "Topology"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
         tests("Command", ["Endpoints", "API"]),
-        tests("Node", ["Topology", "Founding", "TLS", "Linux"]),
+        tests("Node", ["Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
         tests(
             "Store",
             ["Manifest", "Consensus", "SQLite", "TLS", "Topology", .product(name: "NIOCore", package: "swift-nio")],

@@ -41,7 +41,8 @@ package final class APIServer: Sendable {
             endpoints, foreign: ForeignEndpoints(node: node, isLocal: false).endpoint,
             onCertificate: { [self] certificate in
                 if let client = ClientIdentity(certificate) { clients.withLock { $0[client.name] = certificate } }
-            }, identify: { [replica = node.replica] credential throws(APIError) in try Caller(credential, replica) })
+            }, refusals: node.refusals,
+            identify: { [replica = node.replica] credential throws(APIError) in try Caller(credential, replica) })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
     }
 

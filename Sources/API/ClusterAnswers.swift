@@ -148,10 +148,53 @@ package struct ClientCertificateAnswer: Codable, Sendable {
     package var certificate: String
     /// Certificates of the authorities to trust, PEM.
     package var authorities: String
+    /// Hexadecimal. `nil` from nodes before 0.4.0.
+    package var serial: String?
 
-    package init(certificate: String, authorities: String) {
+    package init(certificate: String, authorities: String, serial: String) {
         self.certificate = certificate
         self.authorities = authorities
+        self.serial = serial
+    }
+}
+
+/// The cluster's record of a client's certificate. Times are by RFC 3339.
+package struct ClientAnswer: Codable, Sendable {
+    /// Hexadecimal.
+    package var serial: String
+    /// `nil` if the certificate had no record, and was revoked by its serial.
+    package var name: String?
+    package var role: String?
+    package var expires: String
+    package var issued: String?
+    package var issuedBy: String?
+    package var revoked: String?
+    package var revokedBy: String?
+}
+
+/// Request to revoke a client's certificate. It has one of the two fields.
+package struct RevocationRequest: Codable, Sendable {
+    /// Hexadecimal.
+    package var serial: String?
+    /// PEM.
+    package var certificate: String?
+
+    package init(serial: String? = nil, certificate: String? = nil) {
+        self.serial = serial
+        self.certificate = certificate
+    }
+}
+
+/// A secret that a node knows.
+package struct SecretAnswer: Codable, Sendable, Equatable {
+    /// Its description.
+    package var secret: String
+    /// How it is replaced.
+    package var remedy: String
+
+    package init(_ secret: String, remedy: String) {
+        self.secret = secret
+        self.remedy = remedy
     }
 }
 
@@ -176,6 +219,8 @@ package struct KeyAnswer: Codable, Sendable {
     package var role: String
     /// RFC 3339.
     package var created: String
+    /// The caller that created it. `nil` if it is older than command format 5.
+    package var createdBy: String?
     /// Expiry, RFC 3339. `nil`: never.
     package var expires: String?
     /// The value for `Authorization: Bearer`. Only in the response that creates the key.

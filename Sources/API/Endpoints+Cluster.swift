@@ -4,26 +4,42 @@ import Fields
 import HTTP
 import NIOCore
 import Store
-import TLS
 import Topology
 
-/// Endpoints for nodes, tokens, certificates, API keys and snapshots.
+/// Endpoints for nodes, tokens, authorities and snapshots.
 struct ClusterEndpoints {
     let node: any NodeInterface
 
     var all: [Endpoint] {
-        [
-            status, tokens, makeToken, deleteToken, join, authorities, rotate, rotateSecret, signClient, keys, makeKey,
-            deleteKey,
-            setRole, remove, transfer, upgrade, snapshot,
+        let own = [
+            status, tokens, makeToken, deleteToken, join, authorities, rotate, rotateSecret, setRole, secrets, remove,
+            transfer, upgrade, snapshot,
         ]
+        return (own + CredentialEndpoints(node: node).all).map(confirmingCaller)
+    }
+
+    /// Makes an operator's change check its caller against the leader's state. Otherwise a node that lags would let a withdrawn
+    /// credential make a new one.
+    private func confirmingCaller(_ endpoint: Endpoint) -> Endpoint {
+        guard endpoint.access == .operator, endpoint.method != .get else { return endpoint }
+        var confirming = endpoint
+        confirming.handle = { [node] call in
+            try await node.replica.barrier()
+            guard call.isStillKnown() else { throw APIError.credentialEnded }
+            return try await endpoint.handle(call)
+        }
+        return confirming
     }
 
     private var status: Endpoint {
         Endpoint(
-            method: .get, path: "/v1/cluster", id: "cluster", tag: "cluster", summary: "Status of the cluster.",
+            method: .get, path: "/v1/cluster", id: "cluster", tag: "cluster",
+            summary: "Status of the cluster. Tenants get only its name, id and revision, and whether it has a leader.",
             access: .known, answers: [.init(status: 200, text: "The status.", schema: Schemas.cluster)], problems: [503]
-        ) { [node] _ in try .json(try await node.clusterStatus()) }
+        ) { [node] call in
+            let status = try await node.clusterStatus()
+            return try .json(call.caller.tenant == nil ? status : status.forTenants)
+        }
     }
 
     // MARK: - Joining
@@ -50,7 +66,7 @@ struct ClusterEndpoints {
             summary: "Create a token for a single node to join.", access: .operator,
             body: .init(type: "application/json", schema: Schemas.tokenRequest),
             answers: [.init(status: 201, text: "The token.", schema: Schemas.token)], problems: [409, 503]
-        ) { [node] call in try .json(try await node.makeToken(try call.decode()), status: 201) }
+        ) { [node] call in try .json(try await node.makeToken(try call.decode(), by: call.caller), status: 201) }
     }
 
     private var deleteToken: Endpoint {
@@ -59,7 +75,8 @@ struct ClusterEndpoints {
             summary: "Delete a token.", access: .operator, parameters: [.path("id", "The token's id.")],
             answers: [.init(status: 204, text: "Deleted.")], problems: [404, 503]
         ) { [node] call in
-            _ = try await ObjectEndpoints.submit([.deleteToken(call.part("id"))], [], node)
+            try await node.submit([.deleteToken(call.part("id"))], by: call.caller)
+            node.log("token \(call.part("id")) was deleted by \(call.caller.author)")
             return .empty
         }
     }
@@ -71,7 +88,7 @@ struct ClusterEndpoints {
             body: .init(type: "application/json", schema: Schemas.joinRequest),
             answers: [.init(status: 200, text: "The node has joined.", schema: Schemas.join)],
             problems: [409, 422, 502, 503]
-        ) { [node] call in try .json(try await node.join(try call.decode())) }
+        ) { [node] call in try .json(try await node.join(try call.decode(), by: call.caller)) }
     }
 
     private var authorities: Endpoint {
@@ -93,7 +110,7 @@ struct ClusterEndpoints {
         }
     }
 
-    // MARK: - Certificates and keys
+    // MARK: - Rotations
 
     private var rotate: Endpoint {
         Endpoint(
@@ -107,7 +124,8 @@ struct ClusterEndpoints {
             ],
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in
-            try await node.rotateAuthority(days: try call.number("days", 0...90))
+            try await node.rotateAuthority(days: try call.number("days", 0...90), by: call.caller)
+            node.log("a rotation of the authority was started by \(call.caller.author)")
             return .empty
         }
     }
@@ -117,75 +135,8 @@ struct ClusterEndpoints {
             method: .post, path: "/v1/cluster/state-secrets/rotate", id: "rotate-state-secret", tag: "cluster",
             summary: "Replace the secret that encrypts flow state between nodes.",
             access: .operator, answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
-        ) { [node] _ in
-            try await node.rotateStateSecret()
-            return .empty
-        }
-    }
-
-    private var signClient: Endpoint {
-        Endpoint(
-            method: .post, path: "/v1/cluster/clients", id: "sign-client", tag: "cluster",
-            summary: "Create a certificate for a client of this API.", access: .operator,
-            body: .init(type: "application/json", schema: Schemas.clientRequest),
-            answers: [.init(status: 201, text: "The certificate.", schema: Schemas.client)],
-            problems: [409, 422, 502, 503]
-        ) { [node] call in try .json(try await node.signClient(try call.decode()), status: 201) }
-    }
-
-    private static func answer(_ key: AccessKey, _ text: String? = nil) -> KeyAnswer {
-        KeyAnswer(
-            name: key.name, role: key.role.description, created: rfc3339(key.created),
-            expires: key.expires == 0 ? nil : rfc3339(key.expires), key: text)
-    }
-
-    private var keys: Endpoint {
-        Endpoint(
-            method: .get, path: "/v1/cluster/keys", id: "list-keys", tag: "cluster",
-            summary: "API keys, without their secrets.", access: .operator, parameters: [.stale],
-            answers: [.init(status: 200, text: "Keys.", schema: .array(Schemas.key))], problems: [503]
         ) { [node] call in
-            let state = try await ObjectEndpoints.state(call, node)
-            return try .json(state.keys.values.sorted { $0.name < $1.name }.map { ClusterEndpoints.answer($0) })
-        }
-    }
-
-    private var makeKey: Endpoint {
-        Endpoint(
-            method: .post, path: "/v1/cluster/keys", id: "create-key", tag: "cluster",
-            summary: "Create an API key, or replace the secret of an existing one.", access: .operator,
-            body: .init(type: "application/json", schema: Schemas.keyRequest),
-            answers: [.init(status: 201, text: "The key.", schema: Schemas.key)], problems: [422, 503]
-        ) { [node] call in
-            let request: KeyRequest = try call.decode()
-            guard isValidName(request.name) else {
-                throw APIError.invalid(request.name, "isn't a valid name", nameRule)
-            }
-            guard let role = AccessRole(request.role) else {
-                throw APIError.invalid(
-                    request.name, "role is \"\(request.role)\"", "use viewer, tenant:NAME or operator")
-            }
-            let secret = Cryptography.random(24)
-            let now = wallClock()
-            let key = AccessKey(
-                name: request.name, role: role, secretHash: Cryptography.sha256(secret), created: now,
-                expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)
-            let exists = try await ObjectEndpoints.state(call, node).keys[key.name] != nil
-            _ = try await ObjectEndpoints.submit([.putKey(key)], [], node)
-            let text = AccessKeys.text(name: key.name, secret: secret)
-            var answer = ClusterEndpoints.answer(key, text)
-            answer.replaced = exists
-            return try .json(answer, status: 201)
-        }
-    }
-
-    private var deleteKey: Endpoint {
-        Endpoint(
-            method: .delete, path: "/v1/cluster/keys/{name}", id: "delete-key", tag: "cluster",
-            summary: "Delete an API key.", access: .operator, parameters: [.path("name", "The key's name.")],
-            answers: [.init(status: 204, text: "Deleted.")], problems: [404, 503]
-        ) { [node] call in
-            _ = try await ObjectEndpoints.submit([.deleteKey(call.part("name"))], [], node)
+            try await node.rotateStateSecret(by: call.caller)
             return .empty
         }
     }
@@ -212,9 +163,19 @@ struct ClusterEndpoints {
             case "learner": role = .learner
             case let other: throw APIError.badRequest("role is \"\(other)\": use voter or learner")
             }
-            try await node.setRole(of: call.part("name"), to: role, force: try call.flag("force"))
+            try await node.setRole(of: call.part("name"), to: role, force: try call.flag("force"), by: call.caller)
             return .empty
         }
+    }
+
+    private var secrets: Endpoint {
+        Endpoint(
+            method: .get, path: "/v1/cluster/nodes/{name}/secrets", id: "list-node-secrets", tag: "cluster",
+            summary: "Which secrets a node knows, and how to replace them after its removal.", access: .operator,
+            parameters: [.path("name", "The node's name.")],
+            answers: [.init(status: 200, text: "Descriptions of the secrets.", schema: .array(Schemas.secret))],
+            problems: [404]
+        ) { [node] call in try .json(try await node.secrets(of: call.part("name"))) }
     }
 
     private var remove: Endpoint {
@@ -224,7 +185,7 @@ struct ClusterEndpoints {
             parameters: [.path("name", "The node's name."), ClusterEndpoints.force],
             answers: [.init(status: 204, text: "Removed.")], problems: [404, 409, 503]
         ) { [node] call in
-            try await node.remove(call.part("name"), force: try call.flag("force"))
+            try await node.remove(call.part("name"), force: try call.flag("force"), by: call.caller)
             return .empty
         }
     }
@@ -259,7 +220,7 @@ struct ClusterEndpoints {
                         .init("wasFinished", .boolean, required: true, "Whether the upgrade had been finished before."),
                     ]))
             ], problems: [409, 503]
-        ) { [node] call in try .json(try await node.finishUpgrade(force: try call.flag("force"))) }
+        ) { [node] call in try .json(try await node.finishUpgrade(force: try call.flag("force"), by: call.caller)) }
     }
 
     private var snapshot: Endpoint {
@@ -275,7 +236,7 @@ struct ClusterEndpoints {
             let state = try await ObjectEndpoints.state(call, node)
             return Reply(
                 status: 200, type: "application/octet-stream",
-                body: .bytes(ByteBuffer(bytes: SnapshotFile.encode(state))))
+                body: .bytes(ByteBuffer(bytes: SnapshotFile.backup(of: state))))
         }
     }
 }

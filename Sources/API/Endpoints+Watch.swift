@@ -27,13 +27,13 @@ extension ChangeEndpoints {
                 .init(
                     status: 200,
                     text:
-                        "Events: `put` and `delete` for each change; `progress` when all changes up to a revision were sent; `compacted` when changes after the requested revision are no longer available: read everything again. The id of an event is its revision: send it as `revision` to resume after it. Clients of server-sent events send it as `Last-Event-ID` automatically: they get the changes of that revision again, as some may not have arrived.",
+                        "Events: `put` and `delete` for each change, with its `time` and, except for tenants, its `caller`; `unauthorized` when the key or certificate has ended, which ends the watch; `progress` when all changes up to a revision were sent; `compacted` when changes after the requested revision are no longer available: read everything again. The id of an event is its revision: send it as `revision` to resume after it. Clients of server-sent events send it as `Last-Event-ID` automatically: they get the changes of that revision again, as some may not have arrived.",
                     type: "text/event-stream", schema: .string())
             ], problems: [503], effort: .endless
         ) { [self] call in
             let filter = WatchEvents.Filter(
                 kind: call.query["kind"].flatMap(ObjectKind.named), tenant: try call.tenant,
-                seesSecrets: call.caller.seesSecrets)
+                seesSecrets: call.caller.seesSecrets, seesCallers: call.caller.tenant == nil)
             // A client that reconnects automatically repeats its original query, so `Last-Event-ID` takes precedence over `revision`.
             let start =
                 try call.lastEvent.map { ChangeEndpoints.resume($0, node.replica) }
@@ -84,9 +84,11 @@ extension ChangeEndpoints {
         }
         try await send(WatchEvents.event("progress", revision))
         for await isNews in Self.merge(news, clock) {
-            guard isStillKnown() else { return }
             // Check on heartbeats too: change notifications may be dropped while the client doesn't read.
-            switch replica.history.changes(after: revision) {
+            let changes = replica.history.changes(after: revision)
+            // In this order, no change that follows the end of the credential is sent.
+            guard isStillKnown() else { return try await send(WatchEvents.event("unauthorized", revision)) }
+            switch changes {
             case .compacted(let until):
                 // Send the new id, or a client that reconnects automatically would request the same missing changes forever.
                 try await send(WatchEvents.event("compacted", until))

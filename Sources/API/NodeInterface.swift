@@ -8,6 +8,7 @@ import Topology
 package protocol NodeInterface: ReplicatedNode {
     var name: String { get }
     var reports: any ReportSource { get }
+    var refusals: RefusalLog { get }
 
     /// Sends an encoded ``NodeQuestion`` to the node of another host, and returns its response.
     func forward(_ question: [UInt8], to host: String) async throws -> [UInt8]
@@ -23,20 +24,34 @@ package protocol NodeInterface: ReplicatedNode {
     /// Answers a call of Docker's plugin protocol; `nil` for an unknown one.
     func answerDocker(_ call: String, _ body: Value) async -> Value?
 
-    func makeToken(_ request: TokenRequest) async throws -> TokenAnswer
-    func join(_ request: JoinRequest) async throws -> JoinAnswer
-    func setRole(of node: String, to role: NodeRecord.Role, force: Bool) async throws
+    /// Writes a line to the node's log.
+    func log(_ line: String)
+
+    func makeToken(_ request: TokenRequest, by caller: Caller) async throws -> TokenAnswer
+    func join(_ request: JoinRequest, by caller: Caller) async throws -> JoinAnswer
+    func setRole(of node: String, to role: NodeRecord.Role, force: Bool, by caller: Caller) async throws
+    /// The secrets that a node has or had, which must be replaced if it is removed.
+    func secrets(of node: String) async throws -> [SecretAnswer]
     /// Removes a node. Its id can't join again.
-    func remove(_ node: String, force: Bool) async throws
+    func remove(_ node: String, force: Bool, by caller: Caller) async throws
     /// Transfers leadership to a voter; by default to the one with the most up-to-date log. Returns the new leader's name.
     func transferLeadership(to node: String?) async throws -> String
     /// Switches the cluster to this version's formats. After that, no node can return to an older version.
-    func finishUpgrade(force: Bool) async throws -> UpgradeAnswer
+    func finishUpgrade(force: Bool, by caller: Caller) async throws -> UpgradeAnswer
     /// Replaces the key that encrypts flow state.
-    func rotateStateSecret() async throws
+    func rotateStateSecret(by caller: Caller) async throws
     /// Replaces the authority that signs certificates, after clients have had some days to trust the new one.
-    func rotateAuthority(days: Int?) async throws
-    func signClient(_ request: ClientCertificateRequest) async throws -> ClientCertificateAnswer
+    func rotateAuthority(days: Int?, by caller: Caller) async throws
+    func signClient(_ request: ClientCertificateRequest, by caller: Caller) async throws -> ClientCertificateAnswer
     /// The reason why this node isn't ready, or `nil` if it is.
     func whyNotReady() async -> String?
+}
+
+extension NodeInterface {
+    /// Commits a change of the cluster's own records, such as nodes and keys.
+    package func submit(_ operations: [Transaction.Operation], by caller: Caller) async throws {
+        if case .failed(let failure, let problems) = try await replica.submit(operations, caller: caller.author) {
+            throw APIError(failure, problems)
+        }
+    }
 }

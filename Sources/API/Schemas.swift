@@ -144,6 +144,7 @@ extension Schemas {
             Property("name", .string(), required: true, "Its name."),
             Property("role", .string(), required: true, "Its role."),
             Property("created", time, required: true, "Creation time."),
+            Property("createdBy", .string(), "The caller that created it; absent if it is older than version 0.4."),
             Property("expires", time, "Expiry; absent if it never expires."),
             Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
             Property("replaced", .boolean, "Whether a key of this name existed. Its secret is invalid now."),
@@ -153,7 +154,8 @@ extension Schemas {
         [
             Property("name", .name(1), required: true, "The client's name."),
             Property("role", .role, required: true, "`viewer`, `tenant:NAME` or `operator`."),
-            Property("days", .integer(1...825), "Lifetime in days. Default: 365."),
+            Property(
+                "days", .integer(1...CredentialEndpoints.longestCertificateDays), "Lifetime in days. Default: 365."),
             Property("certificateRequest", .string(), required: true, "A certificate request, PEM."),
         ])
     static let client = Schema.named(
@@ -161,6 +163,31 @@ extension Schemas {
         [
             Property("certificate", .string(), required: true, "The certificate, PEM."),
             Property("authorities", .string(), required: true, "The authorities to trust, PEM."),
+            Property("serial", .string(), "The certificate's serial, hexadecimal."),
+        ])
+    static let clientRecord = Schema.named(
+        "Client",
+        [
+            Property("serial", .string(), required: true, "The certificate's serial, hexadecimal."),
+            Property("name", .string(), "The client's name; absent if only the serial is known."),
+            Property("role", .string(), "Its role; absent if only the serial is known."),
+            Property("expires", time, required: true, "The end of the certificate, or of its authority if earlier."),
+            Property("issued", time, "Time of issue; absent if it is older than version 0.4."),
+            Property("issuedBy", .string(), "The caller that had it issued."),
+            Property("revoked", time, "Time of revocation; absent while it is valid."),
+            Property("revokedBy", .string(), "The caller that revoked it."),
+        ])
+    static let revocationRequest = Schema.named(
+        "RevocationRequest",
+        [
+            Property("serial", .string(), "The certificate's serial, hexadecimal."),
+            Property("certificate", .string(), "Or the certificate, PEM."),
+        ])
+    static let secret = Schema.named(
+        "KnownSecret",
+        [
+            Property("secret", .string(), required: true, "Describes the secret."),
+            Property("remedy", .string(), required: true, "How it is replaced."),
         ])
 
     static let node = Schema.named(

@@ -14,6 +14,8 @@ final class WatchEvents: Sendable {
         var kind: ObjectKind?
         var tenant: String?
         var seesSecrets: Bool
+        /// Callers have the names and addresses of operators and nodes, which tenants don't get.
+        var seesCallers: Bool
     }
 
     private struct Key: Hashable {
@@ -53,6 +55,7 @@ final class WatchEvents: Sendable {
 
     private static func encode(_ entry: HistoryEntry, _ filter: Filter) -> ByteBuffer {
         let reader = Caller(name: "", role: filter.seesSecrets ? .operator : .viewer)
+        let time = rfc3339(entry.time)
         var out = ByteBuffer()
         for change in entry.changes {
             let (key, object) = (change.key, change.object)
@@ -60,6 +63,8 @@ final class WatchEvents: Sendable {
             else { continue }
             let action = object == nil ? "delete" : "put"
             var data: Value = ["action": .string(action), "kind": .string(key.kind.name), "name": .string(key.name)]
+            data["time"] = .string(time)
+            data["caller"] = filter.seesCallers ? entry.caller.map { .string($0) } : nil
             data["object"] = object.map { reader.json($0, .init(created: change.created, modified: entry.revision)) }
             out.writeImmutableBuffer(event(action, entry.revision, data))
         }

@@ -7,9 +7,8 @@ import Foundation
 import Founding
 import Glibc
 import Store
-import TLS
 
-/// Commands for snapshots, recovery, certificates and API keys.
+/// Commands for snapshots and recovery.
 extension ClusterCommand {
     struct SnapshotCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -27,13 +26,15 @@ extension ClusterCommand {
             func perform() async throws {
                 let answer = try await client.call(
                     "GET", "/v1/cluster/snapshot", query: stale ? [("stale", "true")] : [])
-                // Check that the snapshot can be read before it replaces the file.
-                let (_, summary) = try SnapshotFile.decode(answer.body)
+                // Check that the snapshot is complete before it replaces the file. It may be newer than this command.
+                let outline = try SnapshotFile.check(answer.body)
                 try Files.replace(file, answer.body)
-                try output.show([
-                    "revision": Int(summary.revision), "rows": Int(summary.rows), "size": Int(summary.size),
-                ]) {
-                    print("\(file): revision \(summary.revision), \(summary.rows) rows, \(summary.size) bytes")
+                try output.show(outline) {
+                    let facts = [
+                        outline.revision.map { "revision \($0)" }, outline.rows.map { "\($0) rows" },
+                        "\(outline.size) bytes",
+                    ]
+                    print("\(file): \(facts.compactMap(\.self).joined(separator: ", "))")
                 }
             }
         }
@@ -139,157 +140,6 @@ extension ClusterCommand {
                     Start it:             \(ClusterCommand.start(data))
                     Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
                     """)
-            }
-        }
-    }
-
-    struct Certs: ReportingCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "certs",
-            abstract: "Show authorities and certificates, issue one for a client, or replace the authority.",
-            discussion: """
-                Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without \
-                interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new \
-                certificates. Then nodes change to the new one. A node that is down must come back or be removed first.
-                """)
-        @OptionGroup(title: "Connection") var client: ClientOptions
-        @OptionGroup var output: OutputOptions
-        @Flag(help: "Replace the certificate authority.") var rotate = false
-        @Option(
-            help:
-                "With --rotate: days during which the old authority stays valid. Use 0 if its key may be known to others."
-        ) var graceDays = 7
-        @Option(help: "Issue a certificate for a client with this name: NAME.crt, NAME.key and authorities.pem.")
-        var issue: String?
-        @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
-        @Option(help: "Days until the client's certificate expires.") var days = 365
-        @Option(help: "Directory for the files.") var out = "."
-
-        func perform() async throws {
-            if rotate { return try await startRotation() }
-            if let issue { return try await makeClient(issue) }
-            let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
-            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-            struct Shown: Encodable {
-                var authorities: [AuthoritiesAnswer.Authority]
-                var nodes: [String: String]
-            }
-            let nodes = Dictionary(
-                cluster.nodes.map { ($0.name, $0.certificateExpires) }, uniquingKeysWith: { a, _ in a })
-            try output.show(Shown(authorities: known.authorities, nodes: nodes)) {
-                output.table(
-                    ["AUTHORITY", "STATE", "ENDS"],
-                    known.authorities.map { [String($0.fingerprint.prefix(32)), $0.state, $0.expires] })
-                print("")
-                output.table(
-                    ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
-            }
-        }
-
-        private func startRotation() async throws {
-            guard (0...90).contains(graceDays) else {
-                throw Complaint("--grace-days \(graceDays): use 0 to 90", ExitStatus.usage)
-            }
-            let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
-            if graceDays > 0, try await client.get("/v1/cluster")["format"] == nil {
-                throw Complaint(
-                    "this node runs version 0.2, which ends the old authority at once\n    upgrade it first, or pass --grace-days 0"
-                )
-            }
-            try await client.call("POST", "/v1/cluster/authorities/rotate", query: [("days", "\(graceDays)")])
-            let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
-            try output.show(known) {
-                let end = known.authorities.map(\.expires).min() ?? "?"
-                print(
-                    graceDays == 0
-                        ? "A new authority takes over now."
-                        : "A new authority takes over at \(end). The old one is valid until then; --grace-days 0 ends it now."
-                )
-                print(
-                    "Give all clients the new authorities.pem of a node"
-                        + (keys.isEmpty
-                            ? "." : ", also those that use keys: \(keys.map(\.name).joined(separator: ", "))."))
-                print(
-                    "Issue all client certificates again."
-                        + (graceDays == 0 ? "" : " selvage status names the clients that still use an old one."))
-            }
-        }
-
-        private func makeClient(_ name: String) async throws {
-            let secret = try PrivateKey()
-            let request = ClientCertificateRequest(
-                name: name, role: role, days: days,
-                certificateRequest: try CertificateRequest(key: secret, commonName: name).pem)
-            let answer: ClientCertificateAnswer = try await client.value("POST", "/v1/cluster/clients", body: request)
-            try Files.replace("\(out)/\(name).key", Array(try secret.pem().utf8))
-            try Files.replace("\(out)/\(name).crt", Array(answer.certificate.utf8), mode: 0o644)
-            try Files.replace("\(out)/authorities.pem", Array(answer.authorities.utf8), mode: 0o644)
-            print("\(out)/\(name).crt, \(out)/\(name).key, \(out)/authorities.pem: \(role) for \(days) days")
-        }
-    }
-
-    struct Keys: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "keys", abstract: "List, create or delete keys with which programs use the HTTP API.",
-            subcommands: [List.self, Create.self, Delete.self], defaultSubcommand: List.self)
-
-        struct List: ReportingCommand {
-            static let configuration = CommandConfiguration(
-                commandName: "list", abstract: "List the keys, without their secrets.")
-            @OptionGroup(title: "Connection") var client: ClientOptions
-            @OptionGroup var output: OutputOptions
-
-            func perform() async throws {
-                let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
-                try output.show(keys) {
-                    output.table(
-                        ["NAME", "ROLE", "CREATED", "EXPIRES"],
-                        keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never"] }, none: "no keys")
-                }
-            }
-        }
-
-        struct Create: ReportingCommand {
-            static let configuration = CommandConfiguration(
-                commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.")
-            @OptionGroup(title: "Connection") var client: ClientOptions
-            @OptionGroup var output: OutputOptions
-            @Argument(help: "Its name.") var name: String
-            @Option(help: "viewer, tenant:NAME or operator. Without this option an existing key keeps its role.")
-            var role = "viewer"
-            @Option(help: "Days until the key expires. Default: never.") var days: Int?
-            @Flag(help: "Replace the secret of an existing key without a question or a warning.") var renew = false
-
-            func perform() async throws {
-                let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
-                let old = renew ? nil : keys.first { $0.name == name }
-                // The default role would let a tenant's key read all tenants.
-                let namesRole = CommandLine.arguments.contains { $0.hasPrefix("--role") }
-                let role = namesRole ? role : keys.first { $0.name == name }?.role ?? role
-                try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
-                let request = KeyRequest(name: name, role: role, days: days)
-                let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
-                if days == nil, keys.contains(where: { $0.name == name && $0.expires != nil }) {
-                    note("warning: unlike the old key, this one never expires; --days limits it")
-                }
-                if let old {
-                    note(
-                        "warning: replaced key \(name) (\(old.role)): its old secret is refused from now on; --renew confirms that"
-                    )
-                }
-                try output.show(key) { print(key.key ?? "") }
-            }
-        }
-
-        struct Delete: ReportingCommand {
-            static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a key.")
-            @OptionGroup var output: OutputOptions
-            @OptionGroup(title: "Connection") var client: ClientOptions
-            @Argument(help: "Its name.") var name: String
-
-            func perform() async throws {
-                try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")
-                try output.show(["deleted": name]) { note("key \(name) is refused from now on") }
             }
         }
     }

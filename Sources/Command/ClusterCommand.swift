@@ -129,8 +129,8 @@ struct ClusterCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "remove", abstract: "Remove a node permanently. Its certificate is refused afterwards.",
             discussion: """
-                A voter may have held the key of the cluster's certificate authority. If you no longer trust the node, replace the \
-                authority: selvage cluster certs --rotate --grace-days 0.
+                The command lists the secrets that the node knew, such as the key of the certificate authority on a voter, and \
+                how to replace them. Until they are replaced, selvage cluster status has an alarm.
                 """)
         @OptionGroup var output: OutputOptions
         @OptionGroup(title: "Connection") var client: ClientOptions
@@ -141,6 +141,7 @@ struct ClusterCommand: AsyncParsableCommand {
         func perform() async throws {
             let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
             let ports = bound.isEmpty ? "" : " Ports are bound to it."
+            let secrets = try await knownSecrets()
             try confirm("Remove \(node) permanently?\(ports)", yes)
             try await client.call(
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
@@ -149,9 +150,30 @@ struct ClusterCommand: AsyncParsableCommand {
                     "ports stay bound to \(node), for a node that joins under that name: selvage get ports --host \(node)"
                 )
             }
-            try output.show(["removed": node]) {
+            struct Shown: Encodable {
+                var removed: String
+                var secrets: [SecretAnswer]
+            }
+            try output.show(Shown(removed: node, secrets: secrets)) {
                 print("\(node) was removed; stop its node, and wipe its directory before it joins again")
-                print("its tunnels stay open until: selvage delete host \(node)")
+                print("hosts of version 0.4 or later drop its tunnel packets from now on")
+                print("they send to it until: selvage delete host \(node)")
+                print("it knew:")
+                for secret in secrets { print("  \(secret.secret)\n      \(secret.remedy)") }
+            }
+        }
+
+        private func knownSecrets() async throws -> [SecretAnswer] {
+            do {
+                return try await client.value("GET", "/v1/cluster/nodes/\(percentEncoded(node))/secrets")
+            } catch let refusal as APIRefusal where refusal.status == 404 {
+                // Nodes before 0.4.0 lack this path. If it is the node that doesn't exist, the removal reports that.
+                return [
+                    SecretAnswer(
+                        "the key of the certificate authority, if it was a voter",
+                        remedy: "selvage cluster certs --rotate --grace-days 0"),
+                    SecretAnswer("all BGP passwords", remedy: "set new ones on the peers and in the manifest"),
+                ]
             }
         }
     }

@@ -8,7 +8,8 @@ import Topology
 /// `selvage watch`.
 struct WatchCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "watch", abstract: "Print changes as they happen. With --json each line has the whole object.",
+        commandName: "watch",
+        abstract: "Print changes as they happen. -o wide adds time and caller, --json also the whole object.",
         discussion:
             "Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there."
     )
@@ -51,6 +52,9 @@ struct WatchCommand: ReportingCommand {
             FileHandle.standardError.write(
                 Data("changes after revision \(revision ?? 0) are not known any more: read everything again\n".utf8))
             throw ExitCode(ExitStatus.conflict)
+        case "unauthorized":
+            throw Complaint(
+                "the watch ended: the key or certificate is no longer valid\n    ask an operator for a new one")
         case "put", "delete":
             if output.format == .json { return say(data) }
             let object = try Value(json: Array(data.utf8))
@@ -58,7 +62,10 @@ struct WatchCommand: ReportingCommand {
             let sign = fields["event"] == "put" ? "~" : "-"
             // Nodes of version 0.2 send the revision only as the event's id.
             let revision = object["revision"]?.text ?? fields["id"] ?? "?"
-            say("\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")")
+            let change = "\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")"
+            // Scripts read the short line.
+            let details = output.format == .wide ? [object["time"]?.text, object["caller"]?.text] : []
+            say(([change] + details.compactMap(\.self)).joined(separator: "  "))
         default: break
         }
     }

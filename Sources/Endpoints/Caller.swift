@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import HTTP
 import Linux
 import Store
 import TLS
@@ -18,25 +19,10 @@ package struct Caller: Sendable {
 
     package init(name: String, role: AccessRole?) { (self.name, self.role) = (name, role) }
 
-    /// Checks a credential against the cluster's current state: keys expire or are deleted, and nodes are removed.
+    /// Checks a credential against the cluster's current state.
     package init(_ credential: Credential, _ replica: Replica) throws(APIError) {
-        (name, role) = ("you", nil)
-        switch credential {
-        case .none: break
-        case .key(let shown):
-            guard let shown, let key = replica.withState({ $0.keys[shown.name] }),
-                Cryptography.areEqual(shown.secretHash, key.secretHash), key.expires == 0 || key.expires > wallSeconds()
-            else { throw APIError(401, "unauthorized", "Not authenticated", "the key is invalid or has expired") }
-            (name, role) = ("key " + shown.name, key.role)
-        case .node(let peer):
-            let isMember = replica.withState { peer.cluster == $0.cluster?.id && $0.nodes[peer.node] != nil }
-            // Nodes only read here. They propose changes over their own connections, as cluster members.
-            (name, role) = ("node \(peer.node)", isMember ? .viewer : nil)
-        case .client(let client):
-            if replica.withState({ client.cluster == $0.cluster?.id }) {
-                (name, role) = ("certificate " + client.name, client.role)
-            }
-        }
+        let now = wallSeconds()
+        self = try replica.withState { credential.caller(in: $0, now: now) }.get()
     }
 }
 
@@ -45,22 +31,85 @@ package enum Credential: Sendable {
     case none
     /// `nil` if the text isn't a key.
     case key((name: String, secretHash: [UInt8])?)
-    case node(PeerIdentity)
-    case client(ClientIdentity)
+    case node(PeerIdentity, CertificateValidity)
+    case client(ClientIdentity, CertificateValidity)
 
     /// - Parameter authorization: the header field. It takes precedence over the certificate.
-    init(authorization: String?, _ certificate: Certificate?) {
-        guard let authorization else {
+    init(authorization: String?, _ client: HTTPClient) {
+        if let authorization {
+            let parts = authorization.pieces(between: " ").filter { !$0.isEmpty }
+            self = .key(parts.count == 2 && parts[0].lowercased() == "bearer" ? AccessKeys.read(parts[1]) : nil)
+        } else if let certificate = client.certificate {
+            let validity = CertificateValidity(certificate, signedBy: client.authority)
             self =
-                certificate.flatMap {
-                    PeerIdentity($0).map(Credential.node) ?? ClientIdentity($0).map(Credential.client)
-                }
-                ?? .none
-            return
+                PeerIdentity(certificate).map { .node($0, validity) }
+                ?? ClientIdentity(certificate).map { .client($0, validity) } ?? .none
+        } else {
+            self = .none
         }
-        let parts = authorization.pieces(between: " ").filter { !$0.isEmpty }
-        self = .key(parts.count == 2 && parts[0].lowercased() == "bearer" ? AccessKeys.read(parts[1]) : nil)
     }
+
+    /// The claimed identity, for the log. It has text from outside, but no secret.
+    var claim: String {
+        switch self {
+        case .none: "a client without credentials"
+        case .key(let shown): shown.map { "key " + printable($0.name, limit: 64) } ?? "a malformed key"
+        case .node(let peer, _): "node \(peer.node)"
+        case .client(let client, let validity): "certificate \(client.name) with serial \(validity.serial)"
+        }
+    }
+
+    /// The caller that this credential stands for at one moment. Every request checks that anew: keys and certificates
+    /// expire or are withdrawn, authorities end, and nodes are removed.
+    ///
+    /// - Parameter now: seconds since the Unix epoch.
+    package func caller(in state: borrowing ClusterState, now: Int64) -> Result<Caller, APIError> {
+        switch self {
+        case .none: return .success(Caller(name: "you", role: nil))
+        case .key(let shown):
+            guard let shown, let key = state.keys[shown.name], Cryptography.areEqual(shown.secretHash, key.secretHash),
+                key.expires == 0 || key.expires > now
+            else { return .failure(.unauthorized("the key is invalid or has expired")) }
+            return .success(Caller(name: "key " + shown.name, role: key.role))
+        case .node(let peer, let validity):
+            if let problem = Self.problem(of: validity, peer.cluster, state, now) { return .failure(problem) }
+            guard let node = state.nodes[peer.node] else {
+                return .failure(.unauthorized("node \(peer.node) isn't a member of this cluster: let it join"))
+            }
+            // Nodes only read here. They propose changes over their own connections, as cluster members.
+            return .success(Caller(name: "node " + node.name, role: .viewer))
+        case .client(let client, let validity):
+            if let problem = Self.problem(of: validity, client.cluster, state, now) { return .failure(problem) }
+            return .success(Caller(name: "certificate " + client.name, role: client.role))
+        }
+    }
+
+    private static func problem(
+        of certificate: CertificateValidity, _ cluster: String, _ state: borrowing ClusterState, _ now: Int64
+    ) -> APIError? {
+        let reason: String
+        if cluster != state.cluster?.id {
+            reason = "is for another cluster"
+        } else if certificate.notAfter < now {
+            reason = "has expired"
+        } else if (state.authorities[certificate.authority]?.notAfter ?? .min) <= now {
+            reason = "is of an authority that has ended"
+        } else if state.clients[certificate.serial]?.revoked != nil {
+            reason = "was revoked"
+        } else {
+            return nil
+        }
+        return .unauthorized("the certificate \(reason): ask an operator for a new one")
+    }
+}
+
+extension APIError {
+    package static func unauthorized(_ detail: String) -> APIError {
+        .init(401, "unauthorized", "Not authenticated", detail)
+    }
+
+    /// The error for a request or stream whose credential was valid at its start.
+    package static let credentialEnded = unauthorized("the key or certificate is no longer valid")
 }
 
 /// API keys for programs, in the form `selvage.NAME.SECRET`.

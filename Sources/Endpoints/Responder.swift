@@ -19,6 +19,7 @@ package final class APIResponder: Responder {
     private let foreign: @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?
     private let identify: @Sendable (Credential) throws(APIError) -> Caller
     private let onCertificate: @Sendable (Certificate) -> Void
+    fileprivate let refusals: RefusalLog
 
     /// - Parameters:
     ///   - foreign: finds the endpoint for a path that none of `endpoints` has.
@@ -26,18 +27,24 @@ package final class APIResponder: Responder {
     package init(
         _ endpoints: [Endpoint], foreign: @escaping @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?,
         onCertificate: @escaping @Sendable (Certificate) -> Void = { _ in },
+        refusals: RefusalLog = RefusalLog { _ in },
         identify: @escaping @Sendable (Credential) throws(APIError) -> Caller
     ) {
         routes = endpoints.map(Route.init)
         tree = RouteTree(endpoints.map(\.path))
         self.foreign = foreign
         self.onCertificate = onCertificate
+        self.refusals = refusals
         self.identify = identify
     }
 
     package func makeGate(for client: HTTPClient) -> any RequestGate {
         if let certificate = client.certificate { onCertificate(certificate) }
         return Gate(self, client)
+    }
+
+    package func handshakeFailed(_ client: HTTPClient, _ error: TLSError) {
+        refusals.note(from: client.origin, "the handshake failed: \(error)")
     }
 
     package func reply(to fault: RequestFault) -> Reply {
@@ -100,7 +107,10 @@ package final class APIResponder: Responder {
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }
-        return AcceptedRequest(route, call, type: head.headers.first(name: "content-type"))
+        return AcceptedRequest(route, call, type: head.headers.first(name: "content-type")) {
+            [refusals, uri = head.uri] status, reason in
+            refusals.note(status, reason, of: credential, from: origin, request: "\(method) \(uri)")
+        }
     }
 }
 
@@ -113,7 +123,7 @@ private final class Gate: RequestGate {
     init(_ responder: APIResponder, _ client: HTTPClient) {
         self.responder = responder
         self.client = client
-        last = (nil, Credential(authorization: nil, client.certificate))
+        last = (nil, Credential(authorization: nil, client))
     }
 
     func admit(_ head: HTTPRequestHead) -> Admission {
@@ -121,8 +131,11 @@ private final class Gate: RequestGate {
         let field =
             head.headers.first(name: "authorization") ?? head.headers.first(name: "x-auth-token").map { "Bearer \($0)" }
         // In constant time: behind a proxy, the last key may be that of another client.
-        if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, client.certificate)) }
+        if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, client)) }
         do { return .accepted(try responder.accept(head, last.credential, from: client.origin)) } catch {
+            responder.refusals.note(
+                error.status, error.detail, of: last.credential, from: client.origin,
+                request: "\(head.method.rawValue) \(head.uri)")
             return .refused(.error(error))
         }
     }
@@ -145,10 +158,14 @@ private final class AcceptedRequest: PendingRequest {
     private let route: Route
     private let call: Call
     private let type: String?
+    /// Gets the status and reason of a failure.
+    private let onFailure: @Sendable (Int, String) -> Void
     /// Lower for endpoints that are open or expect no body.
     let bodyLimit: Int
 
-    fileprivate init(_ route: Route, _ call: Call, type: String?) {
+    fileprivate init(_ route: Route, _ call: Call, type: String?, onFailure: @escaping @Sendable (Int, String) -> Void)
+    {
+        self.onFailure = onFailure
         (self.route, self.call, self.type) = (route, call, type)
         let limit = route.endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit
         bodyLimit = route.endpoint.body == nil ? 4096 : limit
@@ -174,12 +191,23 @@ private final class AcceptedRequest: PendingRequest {
     }
 
     func answer(_ body: ByteBuffer) async -> Reply {
-        do { return try await route.endpoint.handle(try completed(with: body)) } catch {
-            return .error(APIError(error))
+        do {
+            let reply = try await route.endpoint.handle(try completed(with: body))
+            // Foreign protocols make their own errors.
+            if reply.status >= 400 {
+                onFailure(reply.status, "not permitted")
+            }
+            return reply
+        } catch {
+            let failure = APIError(error)
+            onFailure(failure.status, failure.detail)
+            return .error(failure)
         }
     }
 
     private func completed(with body: ByteBuffer) throws(APIError) -> Call {
+        // A client may hold back its body for as long as it likes.
+        guard call.caller.role == nil || call.isStillKnown() else { throw .credentialEnded }
         var call = call
         (call.body, call.json) = (body, try check(body))
         return call

@@ -9,6 +9,8 @@ package struct HTTPClient: Sendable {
     package var origin: String?
     /// The certificate that it presented.
     package var certificate: Certificate?
+    /// The trusted authority that signed the certificate.
+    package var authority: Certificate?
 
     package init(origin: String? = nil, certificate: Certificate? = nil) {
         self.origin = origin
@@ -24,7 +26,10 @@ package struct HTTPClient: Sendable {
 
     /// Finds the ``origin``. Must be called on the channel's event loop.
     static func origin(of channel: any Channel) -> String? {
-        if let address = channel.remoteAddress?.ipAddress { return address }
+        if let address = channel.remoteAddress?.ipAddress {
+            // A socket for both families reports IPv4 clients as mapped addresses (RFC 4291 section 2.5.5.2).
+            return address.hasPrefix("::ffff:") && address.contains(".") ? String(address.dropFirst(7)) : address
+        }
         let credentials: EventLoopFuture<ProcessCredentials>? = (channel as? any SocketOptionProvider)?
             .unsafeGetSocketOption(level: SocketOptionLevel(SOL_SOCKET), name: SocketOptionName(SO_PEERCRED))
         var origin: String?

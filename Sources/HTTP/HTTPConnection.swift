@@ -44,6 +44,8 @@ final class HTTPConnection: ChannelDuplexHandler {
     /// The part of the request's body received so far. Kept outside `state`, which is copied each time it is examined.
     private var body = ByteBuffer()
     private var client = HTTPClient()
+    /// Whether a TLS handshake has succeeded.
+    private var isEncrypted = false
     /// Made for the first request, when the certificate is known.
     private lazy var gate = responder.makeGate(for: client)
     /// The connection closes after the current response.
@@ -335,7 +337,10 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         switch (event, state) {
-        case (let event as TLSEstablished, _): client.certificate = event.peer
+        case (let event as TLSEstablished, _):
+            isEncrypted = true
+            client.certificate = event.peer
+            client.authority = event.authority
         case (is ServerStops, .answering(let task)):
             isLast = true
             // Only streams need cancelling: other responses end by themselves.
@@ -353,6 +358,9 @@ final class HTTPConnection: ChannelDuplexHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if let error = error as? TLSError, error != .closed, !isEncrypted {
+            responder.handshakeFailed(client, error)
+        }
         guard let error = error as? HTTPParserError else { return context.close(promise: nil) }
         receive(.malformed(error), context)
     }

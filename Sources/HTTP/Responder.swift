@@ -8,6 +8,8 @@ package protocol Responder: Sendable {
     /// Called once for each connection, at its first request.
     func makeGate(for client: HTTPClient) -> any RequestGate
     func reply(to fault: RequestFault) -> Reply
+    /// Called when the TLS handshake of a connection fails. A client that only connects and closes doesn't count.
+    func handshakeFailed(_ client: HTTPClient, _ error: TLSError)
 }
 
 /// Checks the requests of one connection by their heads, before the bodies are read. Confined to the connection's event loop.

@@ -60,12 +60,13 @@ final class Housekeeping: NodeService {
     /// (sqlite.org/wal.html, "the WAL-reset bug"). The node isn't affected, because it has one connection per file.
     private func warnOfSQLite() { context.say("SQLite \(Database.version), one connection a file") }
 
-    /// Adopts the cluster's trusted authorities.
+    /// Adopts the cluster's trusted authorities, for open connections to nodes too.
     private func trust() throws {
         if try context.certificates.trust(Array(context.replica.state.authorities.values)) {
             try useCertificates()
             context.say("the trusted certificate authorities changed")
         }
+        context.replica.closeOutdatedConnections()
     }
 
     /// Updates the cluster's record of this node: version, start count, addresses and certificate.

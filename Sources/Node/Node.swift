@@ -75,7 +75,7 @@ package final class Node: Sendable {
             follower, try HostWatch(context), PortLeaser(context), flowState, names,
             try MonitorService(context, flowState), ServiceWatch(context, flowState), SegmentWatch(context), vxlan,
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
-            Housekeeping(context, flowState, server),
+            Housekeeping(context, flowState, server), RemovalWatch(context),
         ]
         context.events.subscribe(services)
     }

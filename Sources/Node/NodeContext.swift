@@ -3,6 +3,7 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Endpoints
 import Founding
 import Gateway
 import Linux
@@ -28,6 +29,7 @@ final class NodeContext: Sendable {
     let started = monotonicNanoseconds()
     /// Writes a line to the log.
     let say: @Sendable (String) -> Void
+    let refusals: RefusalLog
 
     var name: String { identity.name }
 
@@ -35,6 +37,7 @@ final class NodeContext: Sendable {
     init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {
         self.configuration = configuration
         self.say = say
+        refusals = RefusalLog(log: say)
         identity = try configuration.directory.identity()
         if let unfinished = configuration.directory.unfinished {
             throw NodeError(

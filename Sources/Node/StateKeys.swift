@@ -132,14 +132,14 @@ extension StateService {
     }
 
     /// Makes a secret and proposes it to the cluster. It becomes active when all nodes have it, the first one at once.
-    func installSecret(_ state: ClusterState, isFirst: Bool = false) async throws {
+    func installSecret(_ state: ClusterState, isFirst: Bool = false, caller: String? = nil) async throws {
         guard let number = (1...UInt8.max).first(where: { state.stateKeys[$0] == nil && !isRecent($0, state) }) else {
             return
         }
         let fingerprint = try keys.make()
         let record = StateKeyRecord(
             number: number, fingerprint: fingerprint, state: isFirst ? .active : .installed, since: wallSeconds())
-        if case .failed(_, let problems) = try await context.replica.submit([.putStateKey(record)]) {
+        if case .failed(_, let problems) = try await context.replica.submit([.putStateKey(record)], caller: caller) {
             context.say("warning: flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
         }
     }

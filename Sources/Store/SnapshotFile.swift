@@ -9,7 +9,7 @@ import Wire
 /// the rows; SHA-256 over everything before it.
 package enum SnapshotFile {
     private static let magic = Array("SELVSNAP".utf8)
-    private static let format: UInt8 = 1
+    static let format: UInt8 = 1
     private static let sumLength = 32
 
     /// The description of a snapshot file.
@@ -45,8 +45,8 @@ package enum SnapshotFile {
         return out.bytes + Cryptography.sha256(out.bytes)
     }
 
-    /// Decodes a state and verifies its checksum.
-    package static func decode(_ bytes: [UInt8]) throws(StoreError) -> (state: ClusterState, summary: Summary) {
+    /// Verifies the first bytes and the checksum, which all versions have. Returns a reader of the bytes between them.
+    static func open(_ bytes: [UInt8]) throws(StoreError) -> ByteReader {
         guard bytes.count > magic.count + sumLength, bytes.starts(with: magic) else {
             throw .malformed("snapshot: this isn't a snapshot of Selvage")
         }
@@ -56,7 +56,23 @@ package enum SnapshotFile {
         guard Cryptography.sha256(content) == sum else {
             throw .malformed("snapshot: its checksum is wrong; the file is cut off or damaged")
         }
-        var reader = ByteReader(content, from: magic.count)
+        return ByteReader(content, from: magic.count)
+    }
+
+    /// Decodes a state and verifies its checksum. The file may be a ``backup(of:)``.
+    package static func decode(_ bytes: [UInt8]) throws(StoreError) -> (state: ClusterState, summary: Summary) {
+        let outer = try decodeRows(bytes)
+        guard let wrapped = wrappedFile(in: outer.state) else { return outer }
+        var inner = try decodeRows(wrapped)
+        inner.summary.size = outer.summary.size
+        inner.summary.hash = outer.summary.hash
+        return inner
+    }
+
+    /// Decodes a file as all versions do.
+    static func decodeRows(_ bytes: [UInt8]) throws(StoreError) -> (state: ClusterState, summary: Summary) {
+        var reader = try open(bytes)
+        let sum = Array(bytes.suffix(sumLength))
         var state = ClusterState()
         do throws(MalformedBytes) {
             let found: UInt8 = try reader.number()

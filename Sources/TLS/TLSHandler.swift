@@ -5,6 +5,8 @@ import NIOCore
 package struct TLSEstablished: Sendable {
     /// Certificate of the peer, if it showed one.
     package let peer: Certificate?
+    /// The trusted authority that signed it.
+    package let authority: Certificate?
 }
 
 /// TLS in a channel of SwiftNIO. Closes the channel on any TLS error.
@@ -85,7 +87,8 @@ package final class TLSHandler: ChannelDuplexHandler {
                 guard isDone else { return }
                 isEstablished = true
                 timer?.cancel()
-                context.fireUserInboundEventTriggered(TLSEstablished(peer: session.peer))
+                context.fireUserInboundEventTriggered(
+                    TLSEstablished(peer: session.peer, authority: session.peerAuthority))
                 flush(context: context)
             }
             while !isOver, !isInputClosed, session.unreadBytes > 0 {

@@ -100,6 +100,15 @@ package final class TLSSession {
     /// Certificate that the peer showed.
     package var peer: Certificate? { SSL_get1_peer_certificate(handle).map { Certificate(owning: $0) } }
 
+    /// The trusted authority that signed the peer's certificate; `nil` unless that was verified.
+    package var peerAuthority: Certificate? {
+        guard SSL_get_verify_result(handle) == Int(X509_V_OK), let chain = SSL_get0_verified_chain(handle),
+            let last = OPENSSL_sk_value(chain, OPENSSL_sk_num(chain) - 1).map({ OpaquePointer($0) }),
+            X509_up_ref(last) == 1
+        else { return nil }
+        return Certificate(owning: last)
+    }
+
     private func check(_ result: Int32) throws(TLSError) {
         switch SSL_get_error(handle, result) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE:

@@ -25,6 +25,7 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         // What a checksum does not keep out.
         let content = Array("SELVSNAP".utf8) + bytes
         _ = try? SnapshotFile.decode(content + Cryptography.sha256(content))
+        _ = try? SnapshotFile.check(content + Cryptography.sha256(content))
     case 4: fuzzState(bytes)
     case 5:
         let text = String(decoding: bytes, as: UTF8.self)
@@ -32,6 +33,8 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = try? PrivateKey(pem: text)
         _ = Founding.Token(text)
         _ = splitAddress(text)
+        _ = ClientRecord.serial(from: text)
+        precondition(isPrintable(printable(text, limit: 20), limit: 20))
     case 6:
         guard let value = try? Value(json: bytes) else { return }
         precondition((try? Value(json: value.json))?.members.count == value.members.count)

@@ -85,7 +85,29 @@ import Wire
         }
     }
 
-    private static func entries() -> [Entry] {
+    /// The operations that format 5 adds, and an older one whose row now has its caller.
+    private static var commandsOfFormat5: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.4.0", format: 5)
+        let operations: [[Transaction.Operation]] = [
+            [.putNode(node), .setFormat(5)],
+            [.putKey(AccessKey(name: "m", role: .operator, secretHash: [7], created: 5, expires: 0))],
+            [.addClient(ClientRecord(serial: "0a", name: "ann", role: "viewer", authority: "aa", notAfter: 9000))],
+            [
+                .revokeClient(ClientRecord(serial: "0a", notAfter: 1)),
+                .revokeClient(ClientRecord(serial: "0b", notAfter: 9000)),
+            ],
+            [.putKnownSecrets(KnownSecrets(node: NodeID(2), authorities: ["aa"], passwords: [3, 4]))],
+        ]
+        return operations.map {
+            var command = Transaction(time: 1600, operations: $0)
+            command.setCaller("key k (192.0.2.9)", clusterFormat: 5)
+            return command
+        }
+    }
+
+    private static func entries(_ version: String) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
             Entry(
@@ -95,7 +117,7 @@ import Wire
                         [.init(NodeID(1), .voter), .init(NodeID(2), .joining), .init(NodeID(3), .learner)],
                         outgoing: [NodeID(1)]))),
         ]
-        for command in commands {
+        for command in commands + (version == "5" ? commandsOfFormat5 : []) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
         }
         return entries
@@ -127,13 +149,13 @@ import Wire
         do {
             try LogStore.create(path: log, owner: owner, members: Members(voters: [NodeID(1)]))
             let store = try LogStore(path: log, owner: owner)
-            try store.write(Write(number: 1, hard: HardState(term: 2, vote: NodeID(1)), entries: entries()))
+            try store.write(Write(number: 1, hard: HardState(term: 2, vote: NodeID(1)), entries: entries(version)))
         }
-        let snapshot = SnapshotFile.encode(try applied(entries()))
+        let snapshot = SnapshotFile.backup(of: try applied(entries(version)))
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1"]) func `the log and the snapshot of a version are read, and make the same state`(
+    @Test(arguments: ["1", "5"]) func `the log and the snapshot of a version are read, and make the same state`(
         _ version: String
     ) throws {
         if let wanted = ProcessInfo.processInfo.environment["SELVAGE_WRITE_FIXTURES"], wanted == version {
@@ -151,12 +173,12 @@ import Wire
         #expect(summary.cluster == "c1" && read.topology == state.topology && read.members == state.members)
     }
 
-    @Test func `this version still writes what version 1 wrote`() throws {
+    @Test(arguments: ["1", "5"]) func `this version still writes what earlier ones wrote`(_ version: String) throws {
         let directory = temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let copy = directory + "/log.db"
-        try FileManager.default.copyItem(atPath: "\(Self.directory)/log-1.db", toPath: copy)
+        try FileManager.default.copyItem(atPath: "\(Self.directory)/log-\(version).db", toPath: copy)
         let contents = try LogStore(path: copy, owner: Self.owner).load()
-        #expect(contents.entries == Self.entries())
+        #expect(contents.entries == Self.entries(version))
     }
 }

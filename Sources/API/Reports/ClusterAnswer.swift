@@ -79,6 +79,17 @@ extension ClusterAnswer {
     }
 }
 
+extension ClusterAnswer {
+    /// The status without nodes, addresses, versions and alarms. All required fields stay, because clients decode them.
+    var forTenants: ClusterAnswer {
+        ClusterAnswer(
+            cluster: cluster, name: name, node: "hidden", leader: leader == nil ? nil : "hidden", term: 0, lastIndex: 0,
+            firstIndex: 0, commitIndex: 0, appliedIndex: 0, revision: revision, digest: "", isChanging: false,
+            failureTolerance: 0, leaderlessSeconds: leaderlessSeconds, droppedFrames: 0, refusedConnections: 0,
+            refusals: [], alarms: [], nodes: [])
+    }
+}
+
 /// Status of a cluster node.
 package struct NodeAnswer: Codable, Sendable {
     package var name: String

@@ -3,6 +3,7 @@ import API
 import Agent
 import Consensus
 import Datapath
+import Endpoints
 import Fabric
 import FlowState
 import FlowTables
@@ -61,6 +62,9 @@ extension NodeReports {
                 .init(status.counters.turnedAway, ("reason", "too many connections")),
                 .init(status.counters.malformed, ("reason", "malformed")),
             ])
+        text.counter(
+            "selvage_api_refusals_total", "Requests that the API refused with 401 or 403, and failed TLS handshakes.",
+            context.refusals.count)
         text.gauge("selvage_alarms", "Active alarms.", status.alarms.count)
     }
 

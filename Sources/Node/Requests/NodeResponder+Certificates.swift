@@ -12,7 +12,7 @@ import Topology
 /// Requests that concern certificates and secrets.
 extension NodeResponder {
     /// Starts to replace the secret that encrypts flow state. ``StateService/keepSecrets()`` completes it.
-    func rotateStateSecret() async throws {
+    func rotateStateSecret(by caller: Caller) async throws {
         try await replica.barrier()
         let state = replica.state
         guard state.stateKeys.values.allSatisfy({ $0.state == .active }) else {
@@ -24,11 +24,11 @@ extension NodeResponder {
         guard state.nodes[replica.id]?.role == .voter else {
             throw StoreRefusal.refused("\(name) isn't a voter", "ask a voter; selvage cluster list shows them")
         }
-        try await flowState.installSecret(state)
+        try await flowState.installSecret(state, caller: caller.author)
     }
 
     /// Starts to replace the signing authority. ``Housekeeping`` completes it.
-    func rotateAuthority(days: Int?) async throws {
+    func rotateAuthority(days: Int?, by caller: Caller) async throws {
         try await replica.barrier()
         let state = replica.state
         guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil,
@@ -52,14 +52,14 @@ extension NodeResponder {
             let isExposed = days == 0 && state.removed.values.contains { $0.at >= made + Founding.clockSkew }
             if other.state == .trusted, await !isKeyKept(other) || isExposed {
                 // No reachable node has its key, so it can never sign; or a removed node may have it, so it must not.
-                try await submit([.deleteAuthority(other.fingerprint)])
+                try await submit([.deleteAuthority(other.fingerprint)], by: caller)
                 continue
             }
             // A rotation that waits for clients can be brought forward. Once it is due, putting the old authority could undo it.
             if other.state == .trusted, let due = state.activeAuthority?.notAfter, old.notAfter < due,
                 due > wallSeconds() + Founding.clockSkew
             {
-                return try await submit([.putAuthority(old)])
+                return try await submit([.putAuthority(old)], by: caller)
             }
             throw StoreRefusal.refused(
                 "authority \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
@@ -67,14 +67,15 @@ extension NodeResponder {
         }
         let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "")
         try Founding.write(authority, context.configuration.directory)
-        try await submit([
-            .putAuthority(old),
-            .putAuthority(
-                AuthorityRecord(
-                    fingerprint: hexadecimal(authority.certificate.fingerprint),
-                    certificate: try authority.certificate.pem(), state: .trusted,
-                    notAfter: authority.certificate.notAfter)),
-        ])
+        try await submit(
+            [
+                .putAuthority(old),
+                .putAuthority(
+                    AuthorityRecord(
+                        fingerprint: hexadecimal(authority.certificate.fingerprint),
+                        certificate: try authority.certificate.pem(), state: .trusted,
+                        notAfter: authority.certificate.notAfter)),
+            ], by: caller)
     }
 
     /// Whether any node that answers has the key of an authority.
@@ -88,7 +89,7 @@ extension NodeResponder {
         return false
     }
 
-    func signClient(_ request: ClientCertificateRequest) async throws -> ClientCertificateAnswer {
+    func signClient(_ request: ClientCertificateRequest, by caller: Caller) async throws -> ClientCertificateAnswer {
         let state = replica.state
         guard isValidName(request.name) else {
             throw APIError(.invalid, [Problem("\"\(request.name)\"", "isn't a valid name", remedy: nameRule)])
@@ -103,7 +104,19 @@ extension NodeResponder {
             certificate = try certificates.sign(
                 CertificateRequest(pem: request.certificateRequest), client: client, days: request.days ?? 365, state)
         } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
+        // Until an upgrade is finished, the cluster can't store records.
+        if state.format >= Transaction.callerFormat {
+            let signer = try state.authorities.values.first {
+                try Certificate(pem: $0.certificate).hasSigned(certificate)
+            }
+            let record = ClientRecord(
+                serial: certificate.serial, name: client.name, role: role.description,
+                authority: signer?.fingerprint ?? "", notAfter: certificate.notAfter)
+            try await submit([.addClient(record)], by: caller)
+        }
+        log("certificate \(client.name) (\(role)) with serial \(certificate.serial) was issued by \(caller.author)")
         return ClientCertificateAnswer(
-            certificate: try certificate.pem(), authorities: state.authorities.values.map(\.certificate).joined())
+            certificate: try certificate.pem(), authorities: state.authorities.values.map(\.certificate).joined(),
+            serial: certificate.serial)
     }
 }

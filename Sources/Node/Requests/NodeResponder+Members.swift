@@ -15,7 +15,7 @@ extension NodeResponder {
     /// Longest time that a removal waits for the change of the members.
     private static let memberPatience = Duration.seconds(10)
 
-    func makeToken(_ request: TokenRequest) async throws -> TokenAnswer {
+    func makeToken(_ request: TokenRequest, by caller: Caller) async throws -> TokenAnswer {
         // Just after the cluster was founded, the authority may not be in the state yet: wait for up to 5 s.
         for _ in 0..<250 where replica.state.activeAuthority == nil { try await Task.sleep(for: .milliseconds(20)) }
         let state = replica.state
@@ -27,7 +27,8 @@ extension NodeResponder {
         let token = JoinToken(
             id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
             expires: wallSeconds() + Int64(request.seconds ?? 3600), role: role)
-        try await submit([.putToken(token)])
+        try await submit([.putToken(token)], by: caller)
+        log("token \(token.id) was created by \(caller.author)")
         // The token names up to three voters, which can sign: one may be down when the token is used.
         let others = state.nodes.values.filter { $0.role == .voter && $0.id != replica.id }.map(\.apiAddress).sorted()
         // Name this node only if it can sign.
@@ -42,7 +43,7 @@ extension NodeResponder {
     }
 
     /// Adds a node to the cluster, and signs its certificate.
-    func join(_ request: JoinRequest) async throws -> JoinAnswer {
+    func join(_ request: JoinRequest, by caller: Caller) async throws -> JoinAnswer {
         guard let secret = bytes(hexadecimal: request.secret), let id = UInt64(request.node, radix: 16), id != 0 else {
             throw APIError(400, "bad-request", "The request can't be read", "secret and node must be hexadecimal")
         }
@@ -85,12 +86,15 @@ extension NodeResponder {
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
             notAfter: certificate.notAfter)
+        var joiner = caller
+        joiner.name = "token \(token.id)"
         try await submit(
             try release(addressOf: request) + [
                 .join(
                     token: request.token, secretHash: Cryptography.sha256(secret), record,
                     Topology().host(request.name, at: request.tunnelAddress))
-            ])
+            ], by: joiner)
+        log("\(request.name) joined with \(joiner.author)")
         let state = replica.state
         let peers = state.nodes.values.filter { $0.id != record.id }.map { ($0.id.description, $0.peerAddress) }
         return JoinAnswer(
@@ -142,7 +146,7 @@ extension NodeResponder {
     }
 
     /// Makes a node a voter or a learner.
-    func setRole(of name: String, to role: NodeRecord.Role, force: Bool) async throws {
+    func setRole(of name: String, to role: NodeRecord.Role, force: Bool, by caller: Caller) async throws {
         try await replica.barrier()
         let node = try find(name)
         guard node.role != role else { return }
@@ -166,11 +170,23 @@ extension NodeResponder {
             }
             if !force { try await checkQuorum(without: node.id, name, "demotes it") }
         }
-        try await submit([.setRole(node.id, role)])
+        // A demoted voter deletes its keys, but has known them.
+        try await submit([.setRole(node.id, role)] + (role == .learner ? noteSecrets(of: node) : []), by: caller)
+        log("\(name) was made a \(role.word) by \(caller.author)")
+    }
+
+    func secrets(of name: String) async throws -> [SecretAnswer] {
+        NodeSecrets(replica.state).describe(try find(name))
+    }
+
+    /// Records the secrets that a node knows, if the cluster's format can.
+    private func noteSecrets(of node: NodeRecord) -> [Transaction.Operation] {
+        let state = replica.state
+        return state.format < Transaction.callerFormat ? [] : [.putKnownSecrets(NodeSecrets(state).known(by: node))]
     }
 
     /// Removes a node permanently. Its id can't join again.
-    func remove(_ name: String, force: Bool) async throws {
+    func remove(_ name: String, force: Bool, by caller: Caller) async throws {
         try await replica.barrier()
         let node = try find(name)
         if node.role == .voter, !force {
@@ -183,13 +199,13 @@ extension NodeResponder {
                 }
             }
         }
-        try await submit([.removeNode(node.id)])
+        try await submit([.removeNode(node.id)] + noteSecrets(of: node), by: caller)
         // Wait until the node is no member: until then majorities include it, and operators stop it as soon as this returns.
         let deadline = ContinuousClock.now + Self.memberPatience
         while node.id != replica.id, replica.state.members.all.contains(node.id), ContinuousClock.now < deadline {
             try await Task.sleep(for: .milliseconds(20))
         }
-        context.say("\(name) was removed")
+        log("\(name) was removed by \(caller.author)")
     }
 
     func transferLeadership(to target: String?) async throws -> String {

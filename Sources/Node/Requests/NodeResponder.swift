@@ -23,6 +23,9 @@ struct NodeResponder: NodeInterface {
     var replica: Replica { context.replica }
     var certificates: Certificates { context.certificates }
     var name: String { context.name }
+    var refusals: RefusalLog { context.refusals }
+
+    func log(_ line: String) { context.say(line) }
 
     func isPresent(_ interface: String) -> Bool { Veth.isPresent(interface) }
     func updateLeg(in bridge: DevicePath) throws { if let error = legs.update()[bridge] { throw error } }
@@ -53,7 +56,7 @@ struct NodeResponder: NodeInterface {
 
     /// Switches the cluster to the formats of this version. Until then each node can return to the version before, which can't read
     /// them.
-    func finishUpgrade(force: Bool) async throws -> UpgradeAnswer {
+    func finishUpgrade(force: Bool, by caller: Caller) async throws -> UpgradeAnswer {
         let before = replica.state.format
         if before < Transaction.format {
             let names = replica.state.nodes
@@ -85,7 +88,8 @@ struct NodeResponder: NodeInterface {
                     "\(names[peer.id]?.name ?? "a node") has just started version \(peer.program ?? "")",
                     "try again in some seconds")
             }
-            try await submit([.setFormat(Transaction.format)])
+            try await submit([.setFormat(Transaction.format)], by: caller)
+            log("the upgrade was finished by \(caller.author)")
         }
         return UpgradeAnswer(
             format: Int(replica.state.format), version: Founding.version, wasFinished: before >= Transaction.format)
@@ -156,11 +160,5 @@ struct NodeResponder: NodeInterface {
         throw APIError(
             404, "not-found", "Not found", "\(name): no such node",
             problems: [Problem(name, "there is no such node", remedy: "the nodes are \(known)")])
-    }
-
-    func submit(_ operations: [Transaction.Operation]) async throws {
-        if case .failed(let failure, let problems) = try await replica.submit(operations) {
-            throw APIError(failure, problems)
-        }
     }
 }

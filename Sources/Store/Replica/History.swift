@@ -102,6 +102,11 @@ package final class History: Sendable {
         for watcher in watchers { watcher.yield() }
     }
 
+    /// Wakes all watchers without a change, so that they check their rights.
+    func wake() {
+        for watcher in contents.withLock({ Array($0.watchers.values) }) { watcher.yield() }
+    }
+
     /// Drops all changes. Those up to `revision` are unknown from now on.
     func reset(to revision: UInt64) {
         let watchers = contents.withLock { contents in

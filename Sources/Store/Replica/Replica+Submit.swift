@@ -121,8 +121,7 @@ extension Replica {
     func enqueue(remote bytes: [UInt8], _ node: NodeID, _ number: UInt64) {
         do throws(MalformedBytes) {
             let transaction = try Transaction(decoding: bytes)
-            // Only voters may change members, keys and certificates, so that other compromised hosts can't take over the cluster.
-            guard voters.contains(node) || !transaction.operations.contains(where: { $0.needsVote(of: node) }) else {
+            guard voters.contains(node) || withState({ Replica.mayPropose(transaction, by: node, $0) }) else {
                 log("warning: refused a change from \(transport.name(of: node)): only voters may make it")
                 return transport.send(.refusal(number: number, .forbidden), to: node, .urgent)
             }

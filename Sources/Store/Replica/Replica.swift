@@ -280,6 +280,12 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         loop.execute { [self] in transport.credentials = credentials }
     }
 
+    /// Closes the connections to nodes whose certificates have expired, or whose authority is no longer trusted. Nodes that
+    /// have renewed their certificates connect again.
+    package func closeOutdatedConnections() {
+        loop.execute { [self] in transport.closeOutdated(now: wallSeconds()) }
+    }
+
     /// Raises an alarm that ``status()`` shows. Without a text, clears it.
     package func alarm(_ name: String, _ text: String?) {
         loop.execute { [self] in
@@ -354,6 +360,9 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             step(.announce)
             // A node that restarts without a leader must not accept a deleted key.
             stateApplier.flushLater()
+        }
+        if applied.contains(where: { $0.changesRights }) {
+            history.wake()
         }
         for one in applied {
             guard let session = one.session, let outcome = one.outcome, isOwn(session.client) else { continue }

@@ -18,6 +18,15 @@ package struct Applied: Sendable {
     var droppedSession: UInt64?
     /// Whether nodes, tokens, authorities, keys or members changed.
     package var changesCluster = false
+    /// Whether a key or certificate may have lost its rights.
+    var changesRights: Bool {
+        rows.contains {
+            switch $0 {
+            case .key, .client, .authority, .removed: true
+            default: false
+            }
+        }
+    }
     /// Whether block leases changed.
     package var changesLeases: Bool {
         rows.contains { if case .lease = $0 { true } else { false } }
@@ -87,6 +96,8 @@ extension ClusterState {
         /// Other rows, with their bytes.
         var rows = [RowKey: [UInt8]?]()
         var changesCluster: Bool { !rows.isEmpty }
+        /// See ``Transaction/caller``.
+        let caller: String?
         let nextTunnelKey: UInt32
         /// Small state, saved whole: a copy costs only a reference until it changes. `nil` if it can't change.
         let before: Small?
@@ -101,18 +112,21 @@ extension ClusterState {
             var leases: [String: [Lease]]
             var stateKeys: [UInt8: StateKeyRecord]
             var format: UInt8
+            var clients: [String: ClientRecord]
+            var knownSecrets: [NodeID: KnownSecrets]
         }
     }
 
     private func begin(_ transaction: Transaction) -> Change {
         let onlyPuts = transaction.operations.allSatisfy { if case .put = $0 { true } else { false } }
         return Change(
-            nextTunnelKey: nextTunnelKey,
+            caller: transaction.caller, nextTunnelKey: nextTunnelKey,
             before: onlyPuts
                 ? nil
                 : Change.Small(
                     cluster: cluster, nodes: nodes, removed: removed, tokens: tokens, authorities: authorities,
-                    keys: keys, leases: leases, stateKeys: stateKeys, format: format))
+                    keys: keys, leases: leases, stateKeys: stateKeys, format: format, clients: clients,
+                    knownSecrets: knownSecrets))
     }
 
     /// Sets an object and records its old value.
@@ -145,6 +159,8 @@ extension ClusterState {
         (authorities, keys, leases) = (small.authorities, small.keys, small.leases)
         stateKeys = small.stateKeys
         format = small.format
+        clients = small.clients
+        knownSecrets = small.knownSecrets
     }
 
     /// Reserves an object's tunnel key.

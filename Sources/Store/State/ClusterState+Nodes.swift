@@ -86,7 +86,14 @@ extension ClusterState {
             guard authorities[fingerprint] != nil else { return noSuch("authority", fingerprint) }
             touch(.authority(fingerprint), &change)
             authorities[fingerprint] = nil
-        case .putKey(let key):
+            dropClients(&change) { $0.authority == fingerprint }
+        case .addClient(let client): return addClient(client, time, &change)
+        case .revokeClient(let client): return revokeClient(client, time, &change)
+        case .putKnownSecrets(let known):
+            touch(.knownSecrets(known.node), &change)
+            knownSecrets[known.node] = known
+        case .putKey(var key):
+            key.createdBy = change.caller
             touch(.key(key.name), &change)
             keys[key.name] = key
         case .deleteKey(let name):

@@ -5,7 +5,8 @@ import Topology
 
 extension ClusterState {
     /// Converts this state into that of a new cluster with a single node. The topology and API keys stay. The other nodes,
-    /// and all tokens, authorities, flow state keys and leases are dropped.
+    /// and all tokens, authorities, flow state keys and leases are dropped. So are the records of clients' certificates,
+    /// which end with their authority.
     ///
     /// - Parameters:
     ///   - host: the node's host with its current addresses.
@@ -36,6 +37,7 @@ extension ClusterState {
         state.nodes = [node.id: node]
         state.authorities = [authority.fingerprint: authority]
         state.removed = removed
+        state.knownSecrets = knownSecrets
         for other in nodes.values where other.id != node.id {
             state.removed[other.id] = RemovedNode(id: other.id, name: other.name, at: node.joined)
         }

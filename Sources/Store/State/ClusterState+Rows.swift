@@ -18,6 +18,8 @@ enum RowKey: Hashable, Sendable {
     case session(UInt64)
     case lease(String)
     case stateKey(UInt8)
+    case client(String)
+    case knownSecrets(NodeID)
     /// A stored answer to a client.
     case answer(UInt64, UInt64)
 
@@ -40,6 +42,8 @@ enum RowKey: Hashable, Sendable {
         case .lease: 10
         case .answer: 11
         case .stateKey: 12
+        case .client: 13
+        case .knownSecrets: 14
         }
     }
 
@@ -48,11 +52,11 @@ enum RowKey: Hashable, Sendable {
         switch self {
         case .meta, .counters, .cluster: ""
         case .object(let key): key.description
-        case .node(let id), .removed(let id): id.description
+        case .node(let id), .removed(let id), .knownSecrets(let id): id.description
         case .session(let client): String(client, radix: 16)
         case .stateKey(let number): String(number)
         case .answer(let client, let serial): String(client, radix: 16) + " " + String(serial)
-        case .token(let name), .authority(let name), .key(let name), .lease(let name): name
+        case .token(let name), .authority(let name), .key(let name), .lease(let name), .client(let name): name
         }
     }
 
@@ -64,13 +68,14 @@ enum RowKey: Hashable, Sendable {
         case .object(let key):
             hasher.add(UInt64(key.kind.code))
             for index in 0..<key.kind.naming.rawValue { hasher.add(key.part(index)) }
-        case .node(let id), .removed(let id): hasher.add(id.value)
+        case .node(let id), .removed(let id), .knownSecrets(let id): hasher.add(id.value)
         case .session(let client): hasher.add(client)
         case .stateKey(let number): hasher.add(UInt64(number))
         case .answer(let client, let serial):
             hasher.add(client)
             hasher.add(serial)
-        case .token(let name), .authority(let name), .key(let name), .lease(let name): hasher.add(name)
+        case .token(let name), .authority(let name), .key(let name), .lease(let name), .client(let name):
+            hasher.add(name)
         }
     }
 }
@@ -116,6 +121,13 @@ extension ClusterState {
         case .key(let name):
             guard let key = keys[name] else { return nil }
             out.key(key)
+            if let caller = key.createdBy { out.text(caller) }
+        case .client(let serial):
+            guard let client = clients[serial] else { return nil }
+            out.client(client)
+        case .knownSecrets(let id):
+            guard let known = knownSecrets[id] else { return nil }
+            out.knownSecrets(known)
         case .session(let client):
             return sessions.clients[client].map { ClusterState.row(client, floor: $0.floor, used: $0.used) }
         case .answer(let client, let serial):
@@ -176,6 +188,8 @@ extension ClusterState {
         keys += sessions.clients.keys.sorted().flatMap(sessions.answerKeys)
         keys += leases.keys.sorted().map(RowKey.lease)
         keys += stateKeys.keys.sorted().map(RowKey.stateKey)
+        keys += clients.keys.sorted().map(RowKey.client)
+        keys += knownSecrets.keys.sorted().map(RowKey.knownSecrets)
         return keys
     }
 
@@ -232,7 +246,8 @@ extension ClusterState {
             authorities[authority.fingerprint] = authority
             key = .authority(authority.fingerprint)
         case 8:
-            let access = try reader.key()
+            var access = try reader.key()
+            access.createdBy = reader.isAtEnd ? nil : try reader.caller()
             keys[access.name] = access
             key = .key(access.name)
         case 9:
@@ -248,6 +263,14 @@ extension ClusterState {
             let secret = try reader.stateKey()
             stateKeys[secret.number] = secret
             key = .stateKey(secret.number)
+        case 13:
+            let client = try reader.client()
+            clients[client.serial] = client
+            key = .client(client.serial)
+        case 14:
+            let known = try reader.knownSecrets()
+            knownSecrets[known.node] = known
+            key = .knownSecrets(known.node)
         default: throw MalformedBytes("a row of kind \(code), which a later version wrote")
         }
         try reader.finish()

@@ -32,6 +32,10 @@ package struct ClusterState: Sendable {
     package internal(set) var authorities: [String: AuthorityRecord] = [:]
     /// API keys by name.
     package internal(set) var keys: [String: AccessKey] = [:]
+    /// Certificates of clients by serial, until they expire.
+    package internal(set) var clients: [String: ClientRecord] = [:]
+    /// Secrets of demoted and removed nodes. Nodes that were removed before command format 5 have no entry.
+    package internal(set) var knownSecrets: [NodeID: KnownSecrets] = [:]
     /// Leased blocks by pool.
     package internal(set) var leases: [String: [Lease]] = [:]
     /// Outcomes that clients may still request again.

@@ -194,6 +194,8 @@ package struct AccessKey: Sendable, Equatable {
     package var created: Int64
     /// Expiry, in seconds since the Unix epoch; 0 if it never expires.
     package var expires: Int64
+    /// The caller of the command that created it. The cluster sets it, from command format 5 on.
+    package internal(set) var createdBy: String?
 
     package init(name: String, role: AccessRole, secretHash: [UInt8], created: Int64, expires: Int64) {
         self.name = name

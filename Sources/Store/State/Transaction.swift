@@ -124,6 +124,12 @@ package struct Transaction: Sendable, Equatable {
         indirect case release(pool: String, [UInt32], NodeID)
         /// Finishes an upgrade: commands up to this format can be logged afterwards.
         case setFormat(UInt8)
+        /// Records a certificate that was issued to a client.
+        indirect case addClient(ClientRecord)
+        /// Revokes a client's certificate. The record is used if the cluster has none with its serial.
+        indirect case revokeClient(ClientRecord)
+        /// Records the secrets that a node knew.
+        indirect case putKnownSecrets(KnownSecrets)
     }
 }
 
@@ -214,8 +220,15 @@ extension Transaction.Operation {
         case .delete(let key, _): max(1, key.kind.since)
         case .join(_, _, _, let host?): TopologyObject(host).commandFormat
         case .putStateKey, .deleteStateKey: Transaction.stateKeysFormat
+        case .addClient, .revokeClient, .putKnownSecrets: Transaction.callerFormat
         default: 1
         }
+    }
+
+    /// Whether it gives a node's record another name. Certificates and hosts go by the name, which never changes.
+    func renames(in state: borrowing ClusterState) -> Bool {
+        guard case .putNode(let record) = self else { return false }
+        return state.nodes[record.id]?.name != record.name
     }
 
     /// Whether only voters may propose it. A learner may change the topology, its own record and its own leases. So a
@@ -295,6 +308,15 @@ extension Transaction.Operation {
         case .setFormat(let format):
             out.number(UInt8(19))
             out.number(format)
+        case .addClient(let client):
+            out.number(UInt8(20))
+            out.client(client)
+        case .revokeClient(let client):
+            out.number(UInt8(21))
+            out.client(client)
+        case .putKnownSecrets(let known):
+            out.number(UInt8(22))
+            out.knownSecrets(known)
         case .release(let pool, let blocks, let node):
             out.number(UInt8(14))
             out.text(pool)
@@ -352,6 +374,9 @@ extension Transaction.Operation {
         case 17: self = .putStateKey(try reader.stateKey())
         case 18: self = .deleteStateKey(try reader.number())
         case 19: self = .setFormat(try reader.number())
+        case 20: self = .addClient(try reader.client())
+        case 21: self = .revokeClient(try reader.client())
+        case 22: self = .putKnownSecrets(try reader.knownSecrets())
         case let code: throw MalformedBytes("an operation of kind \(code), which a later version wrote")
         }
     }

@@ -11,6 +11,7 @@ final class InboundPeer: ChannelInboundHandler {
     private let decoder: FrameDecoder
     private let source: String
     private var identity: PeerIdentity?
+    private(set) var validity: CertificateValidity?
     private var isKnown = false
     private var isSuperseded = false
     private var timer: Scheduled<Void>?
@@ -34,6 +35,7 @@ final class InboundPeer: ChannelInboundHandler {
             return end(context, "its certificate names no node")
         }
         self.identity = identity
+        validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         timer = context.eventLoop.scheduleTask(in: StoreLimits.helloTimeout) {
             let (handler, context) = bound.value

@@ -25,6 +25,8 @@ final class PeerLink {
     private struct Lane {
         var channel: (any Channel)?
         var host = ""
+        /// The other node's certificate, once the lane is ready.
+        var validity: CertificateValidity?
         var isReady = false
         var isConnecting = false
         /// Frames that wait for the connection.
@@ -133,10 +135,11 @@ final class PeerLink {
     }
 
     /// The other node accepted this one.
-    fileprivate func welcomed(_ index: Int, _ generation: Int) {
+    fileprivate func welcomed(_ index: Int, _ generation: Int, _ validity: CertificateValidity?) {
         guard lanes[index].generation == generation, let channel = lanes[index].channel else { return }
         lanes[index].isConnecting = false
         lanes[index].isReady = true
+        lanes[index].validity = validity
         lanes[index].failures = 0
         problem = nil
         for buffer in lanes[index].queue {
@@ -182,6 +185,17 @@ final class PeerLink {
         }
     }
 
+    /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to send.
+    func closeOutdated(now: Int64) {
+        for index in lanes.indices where lanes[index].isReady {
+            guard let validity = lanes[index].validity, !transport.credentials.accepts(validity, now: now) else {
+                continue
+            }
+            fail(index, lanes[index].generation, "the certificate of this connection has ended")
+            retryNow()
+        }
+    }
+
     func close() {
         for index in lanes.indices {
             lanes[index].generation += 1
@@ -205,6 +219,7 @@ private final class LinkHandler: ChannelInboundHandler {
     private let hello: Frame
     private let decoder: FrameDecoder
     private var failure: String?
+    private var validity: CertificateValidity?
     private var isWelcome = false
     private var timer: Scheduled<Void>?
 
@@ -227,6 +242,7 @@ private final class LinkHandler: ChannelInboundHandler {
             failure = "node \(peer.node) answers there instead of \(link.id): another node uses its address"
             return context.close(promise: nil)
         }
+        validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
         var buffer = context.channel.allocator.buffer(capacity: 256)
         hello.encode(into: &buffer)
         context.writeAndFlush(NIOAny(buffer), promise: nil)
@@ -264,8 +280,7 @@ private final class LinkHandler: ChannelInboundHandler {
         decoder.trust()
         // This frame may arrive before `connect` has completed and set the channel.
         let bound = NIOLoopBound(link, eventLoop: context.eventLoop)
-        let (index, generation) = (index, generation)
-        context.eventLoop.execute { bound.value.welcomed(index, generation) }
+        context.eventLoop.execute { [index, generation, validity] in bound.value.welcomed(index, generation, validity) }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Linux
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -19,6 +20,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     private var latestStarts: [NodeID: (epoch: UInt64, run: UInt64, program: String)] = [:]
     /// The latest refused connections with reasons, newest last.
     private(set) var recentRefusals: [String] = []
+    private var logBudget = LogBudget()
 
     init(_ transport: PeerTransport) { self.transport = transport }
 
@@ -137,10 +139,12 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     func refused(source: String, node: NodeID?, _ reason: String) {
         transport.counters.refused += 1
         let who = node.map { "\(transport.name(of: $0)) at \(source)" } ?? source
-        let line = "refused \(who): \(reason)"
+        let line = printable("refused \(who): \(reason)", limit: LogBudget.lineBytes)
         // Report repeated refusals only once.
         if recentRefusals.last != line {
-            transport.log("warning: " + line)
+            if let text = logBudget.line(line, from: source, now: monotonicNanoseconds()) {
+                transport.log("warning: " + text)
+            }
             recentRefusals.append(line)
             if recentRefusals.count > 20 { recentRefusals.removeFirst() }
         }
@@ -156,6 +160,15 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     func forget(_ id: NodeID) {
         latestStarts[id] = nil
         for peer in inbound.values where peer.hello?.from == id { peer.close() }
+    }
+
+    /// Closes the connections whose certificates a handshake would refuse by now.
+    func closeOutdated(now: Int64) {
+        for peer in inbound.values {
+            guard let validity = peer.validity, !transport.credentials.accepts(validity, now: now) else { continue }
+            // A member has a newer certificate, and connects again.
+            peer.supersede()
+        }
     }
 
     func stop() {

@@ -105,6 +105,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         }
     }
 
+    /// See ``Replica/closeOutdatedConnections()``.
+    func closeOutdated(now: Int64) {
+        listener.closeOutdated(now: now)
+        for link in links.values { link.closeOutdated(now: now) }
+    }
+
     /// The address for the next attempt to reach a node. Attempts alternate between the substitute, if there is one, and the
     /// node's own address: what stops probes may let other connections pass.
     func address(of id: NodeID, attempt: Int) -> (host: String, port: Int)? {
