@@ -2,9 +2,13 @@
 import http.client
 import json
 import os
+import signal
 import socket
 import subprocess
 import time
+
+# Signals that end a node for a fault of its own.
+CRASHES = {signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV, signal.SIGSYS}
 
 
 class Refused(Exception):
@@ -91,9 +95,12 @@ class Cluster:
     def kill(self, name):
         process = self.processes.pop(name)
         process.kill()
-        process.wait()
+        assert -process.wait() not in CRASHES, f"{name} crashed by signal {-process.returncode}:\n{self.log(name)[-2000:]}"
 
     def stop(self):
+        # All end first, so that a crash of one leaves none behind.
+        for process in self.processes.values():
+            process.kill()
         for name in list(self.processes):
             self.kill(name)
 

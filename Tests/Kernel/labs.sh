@@ -2,6 +2,7 @@
 # Every example as a lab whose nodes work with the kernel's datapath: all that it expects, and the kernel refuses no request.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
+. Tests/Lab/verdicts.sh
 failed=0
 refuses_nothing() { "$SELVAGE" datapath --lab "$1" >"$TMPDIR/counters" && ! grep 'last refusal' "$TMPDIR/counters" >>"$TMPDIR/out"; }
 for example in cluster-examples/*.yaml; do
@@ -12,6 +13,6 @@ for example in cluster-examples/*.yaml; do
     else
         failed=1; echo "FAILED  $name"; sed 's/^/        /' "$TMPDIR/out" | tail -n 40
     fi
-    "$SELVAGE" lab down --lab "$name"
+    end_lab "$name" "$SELVAGE" || failed=1
 done
 exit $failed

@@ -7,6 +7,7 @@ WORK=$(mktemp -d)
 PASSED=0 FAILED=0
 declare -A NODE
 . ../Lab/eventually.sh
+. ../Lab/verdicts.sh
 
 # pass NAME | fail NAME: count a result.
 pass() { PASSED=$((PASSED + 1)); echo "ok      $*"; }
@@ -78,8 +79,17 @@ upcalls() { "$SELVAGE" datapath --socket "$WORK/$1.sock" --json | sed -n '/"flow
 # flows HOST: flows in its datapath, as their own tool counts them.
 flows() { ip netns exec "$1" ovs-dpctl dump-flows selvage | grep -c actions; }
 
+# stop HOST [SIGNAL]: ends a host's node, and logs its exit status as a lab does.
+stop() {
+    kill "-${2:-TERM}" "${NODE[$1]}" 2>/dev/null
+    wait "${NODE[$1]}" 2>/dev/null
+    echo "the node ended with status $?" >>"$WORK/$1.log"
+    unset "NODE[$1]"
+}
+
 finish() {
-    for pid in "${NODE[@]}"; do kill "$pid" 2>/dev/null; wait "$pid" 2>/dev/null; done
+    for host in "${!NODE[@]}"; do stop "$host"; done
+    if crashes "$WORK"/*.log; then fail "a node crashed"; fi
     rm -rf "$WORK"
     echo "$PASSED passed, $FAILED failed"
     [ "$FAILED" = 0 ]

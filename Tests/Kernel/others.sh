@@ -45,7 +45,7 @@ check "the tunnels' interface is made again" eventually 2 reached
 check "an alarm tells of that, too" eventually 2 told 'added again: sel-gre'
 
 # What the kernel's engine left would give machines each packet twice, and keep ports of tunnels.
-kill "${NODE[h1]}"; wait "${NODE[h1]}" 2>/dev/null
+stop h1
 node h1 --datapath userspace
 gone() { [ "$(datapaths)" = system@ovs-system ] && ! ip -n h1 link show sel-gre; }
 check "the userspace engine removes what the kernel's left" gone
@@ -57,7 +57,7 @@ check "no packet comes twice" test "$(grep -c 'DUP!' "$WORK/ping")" = 0
 : >"$WORK/ping"
 at a ping -c 100 -i 0.05 -W 2 10.0.2.21 >"$WORK/ping" & ping=$!
 eventually 5 grep -q 'bytes from' "$WORK/ping"
-kill "${NODE[h1]}"; wait "${NODE[h1]}" 2>/dev/null
+stop h1
 node h1 --datapath kernel
 wait $ping
 grep 'packet loss' "$WORK/ping"

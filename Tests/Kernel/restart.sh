@@ -15,7 +15,7 @@ check "ping before" at a ping -c 2 -i 0.2 -W 2 10.0.2.21
 at a ping -i 0.05 -c 300 -W 1 10.0.2.21 >"$WORK/ping" 2>&1 &
 ping=$!
 eventually 5 grep -qs 'icmp_seq=20 ' "$WORK/ping"
-kill -9 "${NODE[h1]}"; wait "${NODE[h1]}" 2>/dev/null
+stop h1 KILL
 check "installed flows forward while the node is dead" at c ping -c 3 -i 0.2 -W 2 10.0.1.11
 flows_dead=$(flows h1)
 eventually 10 grep -q 'icmp_seq=80 ' "$WORK/ping"

@@ -6,7 +6,8 @@ selvage=$1
 lab=test-apply
 work=$(mktemp -d)
 . "$(dirname "$0")/eventually.sh"
-trap '"$selvage" lab down --lab $lab; rm -rf "$work"' EXIT
+. "$(dirname "$0")/verdicts.sh"
+trap 'status=$?; end_lab $lab "$selvage" || status=1; rm -rf "$work"; exit $status' EXIT
 fail() { echo "FAILED: $*"; cat "$work/out"; exit 1; }
 cat >"$work/good.yaml" <<'Y'
 tunnel: gre
@@ -72,5 +73,5 @@ sed -e 's/ports: \[c, d\]/ports: { c: { enabled: false }, d: {} }/' -e 's/t\/web
 pkill -INT -f 'ping -i 0.1 -W 1 10.0.1.12'
 eventually 3 grep -q 'packet loss' "$work/ping"
 grep 'packet loss' "$work/ping"
-grep -q ' 0% packet loss' "$work/ping" || { cp "$work/ping" "$work/out"; fail "the running ping lost packets"; }
+grep -q ' 0% packet loss' "$work/ping" || { cp "$work/ping" "$work/out"; fail_timed "the running ping lost packets"; }
 echo "all changes took effect, and the running ping lost nothing"

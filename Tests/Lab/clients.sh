@@ -4,6 +4,7 @@
 set -eu
 binary=$1 example=$2 lab=$3
 . "$(dirname "$0")/eventually.sh"
+. "$(dirname "$0")/verdicts.sh"
 # name WORD: as the lab has it: places below a tenant are renamed.
 name() { case $1 in *" "* | /*) echo "$1" ;; */*) echo "${TENANTS:-}$1" ;; *) echo "$1" ;; esac; }
 selvage() {
@@ -67,7 +68,7 @@ case $example in
         say traceroute out, and to a floating address; at acme/web/vm1 traceroute -n -w 2 -q 1 203.0.113.80 | tee "$dump"; grep -q ' 203\.0\.113\.80 ' "$dump"
         at acme/internet/client traceroute -n -w 2 -q 1 203.0.113.20 | tee "$dump"; grep -q ' 203\.0\.113\.20 ' "$dump"
         say the error of a forwarded port comes from the address that was asked
-        at acme/internet/client traceroute -n -w 2 -q 1 -U -p 53 203.0.113.10 | tee "$dump"; grep -q ' 203\.0\.113\.10 ' "$dump"; ! grep -q ' 10\.0\.' "$dump"
+        at acme/internet/client traceroute -n -w 2 -q 1 -U -p 53 203.0.113.10 | tee "$dump"; grep -q ' 203\.0\.113\.10 ' "$dump"; absent ' 10\.0\.' "$dump"
         say arping of an address that is translated; at acme/internet/client arping -c 2 -I eth0 203.0.113.10
         say iperf3 through translation; receiver acme/internet/server; at acme/db/sql iperf3 -c 203.0.113.80 -t 1 | grep receiver
         say state; selvage state 203.0.113.80 | tee "$dump" | tail -n 3; grep -q 'acme/edge .*203\.0\.113\.1' "$dump"
@@ -108,11 +109,12 @@ case $example in
         ;;
     security-groups)
         say nmap finds what is let in and nothing else
-        at acme/inside/guest nmap -n -Pn -sS -p 1-1000 --min-rate 1000 --max-retries 2 10.0.1.11 | tee "$dump"; grep -q '998 filtered' "$dump"
+        at acme/inside/guest nmap -n -Pn -sS -p 1-1000 --min-rate 1000 --max-retries 2 10.0.1.11 | tee "$dump"; grep -qE '(998|999|1000) filtered' "$dump"
+        grep -q '998 filtered' "$dump" || fail_timed "nmap got no answer from an open port"
         for scan in -sA -sF -sX; do
-            say nmap $scan; at acme/inside/guest nmap -n -Pn $scan -p 20-60 --max-retries 1 10.0.2.21 | tee "$dump"; grep -q 'filtered' "$dump"; ! grep -qE '/tcp +(open|closed|unfiltered) ' "$dump"
+            say nmap $scan; at acme/inside/guest nmap -n -Pn $scan -p 20-60 --max-retries 1 10.0.2.21 | tee "$dump"; grep -q 'filtered' "$dump"; absent -E '/tcp +(open|closed|unfiltered) ' "$dump"
         done
-        say nmap -sU; at acme/inside/guest nmap -n -Pn -sU -p 50-60 --max-retries 1 10.0.1.11 | tee "$dump"; ! grep -qE '/udp +(open|closed) ' "$dump"
+        say nmap -sU; at acme/inside/guest nmap -n -Pn -sU -p 50-60 --max-retries 1 10.0.1.11 | tee "$dump"; absent -E '/udp +(open|closed) ' "$dump"
         say the flow table is bounded; [ "$(selvage flows --json | grep -c '"ingress"')" -lt 20000 ]
         say a stranger\'s address goes nowhere; { at acme/web/vm1 sh -c 'ip addr add 10.0.1.99/24 dev eth0; ping -c 1 -W 1 -I 10.0.1.99 198.51.100.77; code=$?; ip addr del 10.0.1.99/24 dev eth0; exit $code' || echo stopped; } | grep -q stopped
         say one that is allowed does; at acme/db/sql1 sh -c 'ip addr add 10.0.2.50/24 dev eth0; ping -c 2 -i 0.2 -w 5 -I 10.0.2.50 10.0.2.22; code=$?; ip addr del 10.0.2.50/24 dev eth0; exit $code'
@@ -147,7 +149,8 @@ sys.stdin.readline(); s.send(b"x"); assert s.recv(10) == b"y"; print("still", fl
         say UDP to a closed port is told through the rules
         at acme/web/vm1 traceroute -n -w 2 -q 1 198.51.100.77 | tee "$dump"; grep -q ' 198\.51\.100\.77 ' "$dump"
         say an answer to nothing is not let in
-        { at acme/inside/guest traceroute -n -w 1 -q 1 -m 4 10.0.1.11 || true; } | tee "$dump"; ! grep -q ' 10\.0\.1\.11 ' "$dump"
+        { at acme/inside/guest traceroute -n -w 1 -q 1 -m 4 10.0.1.11 || true; } | tee "$dump"; grep -q '^traceroute to' "$dump"
+        absent -E '^ *[0-9]+ +10\.0\.1\.11 ' "$dump"
         say trace; selvage trace acme/inside/guest 'tcp 198.51.100.77:4000 > 10.0.1.11:22' | tee "$dump"
         grep -q 'rest: drop' "$dump"
         ;;

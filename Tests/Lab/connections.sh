@@ -210,7 +210,7 @@ member 10.0.1.11 --add
 member 10.0.1.13 --state down
 served_by one
 echo >&9; exec 9>&-
-wait $client || { cp "$work/replaced" "$work/out"; fail "a client hung while servers were replaced"; }
+wait $client || { cp "$work/replaced" "$work/out"; fail_timed "a client hung while servers were replaced"; }
 grep -q '^resets [12]$' "$work/replaced" || { cp "$work/replaced" "$work/out"; fail "a connection to a removed server went on"; }
 
 # A client that only listens hears of it, too.

@@ -144,7 +144,7 @@ gaps() {
         last=$(sed -n 's/.*icmp_seq=\([0-9]*\).*/\1/p' "$work/ping.$n" | tail -1)
         gap=$(longest "$work/ping.$n" "$last")
         line="$line $gap"
-        [ "$gap" -le "${!n}" ] || fail "$what: ping $n lost $gap in a row, ${!n} at most"
+        [ "$gap" -le "${!n}" ] || fail_timed "$what: ping $n lost $gap in a row, ${!n} at most"
     done
     echo "$what:$line pings of 10 ms lost in a row, to a station and to a network"
 }

@@ -20,7 +20,7 @@ read -r one two < <(share)
 echo "h1 sent $one and $two bytes in a second by its two cards"
 # What nodes tell each other and BFD are some thousand bytes a second.
 least=$((connections * 50000 / EVERY))
-[ "$one" -gt $least ] && [ "$two" -gt $least ] || fail "flows are not shared among both"
+[ "$one" -gt $least ] && [ "$two" -gt $least ] || fail_timed "flows are not shared among both"
 
 quietly at h1 ip link set eth1 down
 ways 1 h1

@@ -4,7 +4,8 @@ set -u
 selvage=$1 examples=$(cd "$(dirname "$0")/../../cluster-examples" && pwd)
 lab=test-failing
 work=$(mktemp -d)
-trap '"$selvage" lab down --lab $lab >/dev/null 2>&1; rm -rf "$work"' EXIT
+. "$(dirname "$0")/verdicts.sh"
+trap 'status=$?; end_lab $lab "$selvage" || status=1; rm -rf "$work"; exit $status' EXIT
 fail() { echo "FAILED: $*"; cat "$work/out"; exit 1; }
 try() { timeout 30 "$selvage" lab "$@" --lab $lab >"$work/out" 2>&1; }
 

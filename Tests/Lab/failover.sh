@@ -62,7 +62,7 @@ for who in near far; do
     gap=$(longest "$work/ping.$who" "$sent")
     echo "$who: $gap of $sent pings of 10 ms lost in a row"
     # Three advertisements of 0.2 s, and a bit by priority (RFC 5798 section 6.1), are the protocol's own.
-    [ "$gap" -le "${MOST:-120}" ] || fail "$who was cut off for too long"
+    [ "$gap" -le "${MOST:-120}" ] || fail_timed "$who was cut off for too long"
 done
 "$selvage" trace acme/other/far 'icmp to 10.0.1.100' --lab $lab | tail -4 | head -2
 # Back with a higher priority.

@@ -21,7 +21,7 @@ isp1_serves() {
 began=$(now)
 up
 upped=$(now)
-sessions 4 10 || fail "sessions are not up within 10 s of lab up"
+sessions 4 10 || fail_timed "sessions are not up within 10 s of lab up"
 echo "sessions up $(($(now) - upped)) ms after lab up, which took $((upped - began)) ms"
 
 # One router: one system in the path, and equal ways to all of its uplinks.
@@ -69,7 +69,7 @@ from_link() { for isp in isp1 isp2; do at $isp cat /proc/net/dev; done | awk -v 
 for who in www1 www2; do
     first=$(from_link 0)
     at acme/web/$who python3 "$work/ask.py" >"$work/out" 2>&1 || fail "$who does not reach the server"
-    grep -q '^sent again 0$' "$work/out" || fail "return traffic by the other host is lost at first"
+    grep -q '^sent again 0$' "$work/out" || fail_timed "return traffic by the other host is lost at first"
     # Each connection takes five packets or more.
     [ $(($(from_link 0) - first)) -ge 50 ] || fail "nothing of $who left by the first host: $(($(from_link 0) - first)) packets"
 done
@@ -95,7 +95,7 @@ stretch() {
         line="$line $way $gap ms (TCP $worst)"
         { [ "${dead:-1}" = 0 ] && [ "$alive" = "$connections" ]; } || { status >"$work/out"; fail "$1: $way lost ${dead:-all} connections"; }
         [ "$gap" -le "$2" ] && [ "$worst" -le $((2 * $2 + 500)) ] ||
-            { status >"$work/out"; fail "$1: $way was silent for $gap ms, $2 at most, its connections for $worst ms"; }
+            { status >"$work/out"; fail_timed "$1: $way was silent for $gap ms, $2 at most, its connections for $worst ms"; }
     done
     echo "$1:$line"
 }
@@ -111,7 +111,7 @@ silence isp1 "$files/isp1/" link0 link1 exchange || fail "isp1 hears all the sam
 sleep 4
 stretch "a provider is silent" $quick
 sessions 2 || fail "sessions with the silent provider are still there"
-status | grep '100.64.1.1 ' | grep -q 'BFD' || { status >"$work/out"; fail "the reason is not told"; }
+status | grep '100.64.1.1 ' | grep -q 'BFD' || { status >"$work/out"; fail_timed "the reason is not told"; }
 heard isp1 "$files/isp1/" link0 link1 exchange || fail "isp1 hears nothing more"
 sessions 4 || fail "the provider is not heard again"
 sleep 3
@@ -145,7 +145,7 @@ status --host h1 | grep -q 'daemon ended 1 times' || { status >"$work/out"; fail
 quietly "$selvage" lab partition h1 h2,h3 --lab $lab || fail partition
 sleep 5
 stretch "a host with uplinks is cut off from the others" $slow
-status --host h1 | grep -q 'announces nothing' || { status >"$work/out"; fail "the host that is cut off announces still"; }
+status --host h1 | grep -q 'announces nothing' || { status >"$work/out"; fail_timed "the host that is cut off announces still"; }
 quietly "$selvage" lab heal --lab $lab || fail heal
 eventually 30 prints 'announces 203.0.113.0/24' status --host h1 || fail "it does not announce again"
 sleep 3
@@ -175,7 +175,7 @@ print(sorted((p["address"], p["state"], p.get("sinceMilliseconds")) for h in jso
 before=$(since)
 quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail "apply"
 sleep 1
-status >"$work/out"; [ "$(since)" = "$before" ] || fail "sessions do not live on"
+status >"$work/out"; [ "$(since)" = "$before" ] || fail_timed "sessions do not live on"
 grep -q 'does not answer\|problem:' "$work/out" && fail "a daemon can't be told any more"
 exec 4>&- 5>&-
 
@@ -187,5 +187,5 @@ sleep 0.5
 began=$(now)
 quietly "$selvage" status --lab $lab --host h1; took=$(($(now) - began))
 for pid in $pids; do kill -CONT "$pid"; done
-[ $took -le "$slow" ] || fail "a node answers nobody for $took ms, since a routing daemon does not answer"
+[ $took -le "$slow" ] || fail_timed "a node answers nobody for $took ms, since a routing daemon does not answer"
 echo passed

@@ -8,17 +8,17 @@ export PATH=/usr/bin:$PATH
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 work=$(mktemp -d)
 . "$here/eventually.sh"
+. "$here/verdicts.sh"
 # A node that ends by a fault of its own is a failure, whatever else was seen.
 end() {
     local status=$?
-    if grep -H -m 1 -e 'Fatal error' -e 'Signal [0-9]*: ' /run/selvage-labs/$lab/*.log 2>/dev/null; then echo "FAILED: a node crashed"; status=1; fi
-    "$selvage" lab down --lab $lab >/dev/null 2>&1
+    end_lab "$lab" "$selvage" || status=1
     rm -rf "$work"
     exit $status
 }
 trap end EXIT
 
-# fail WORDS: ends the test; the last output goes with it.
+# fail WORDS: ends the test for good; the last output goes with it. See also fail_timed.
 fail() { echo "FAILED: $*"; tail -n 20 "$work/out" 2>/dev/null; exit 1; }
 
 # at PLACE COMMAND...: in a machine or on a host.
@@ -32,6 +32,9 @@ up() {
     quietly "$selvage" lab up "$work/net.yaml" --lab "$lab" || fail "lab up"
     [ -z "${DATAPATH:-}" ] || grep -q " $DATAPATH datapath" "$work/out" || fail "it is not the $DATAPATH datapath"
 }
+
+# down: ends the lab before the test ends.
+down() { end_lab "$lab" "$selvage" || exit 1; }
 
 # says FILE PATTERN [SECONDS]: waits (30 s) until a line of the file has the pattern. Empty a file that is used again first: a command
 # in the background may do that only after this has read the old lines.

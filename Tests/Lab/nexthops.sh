@@ -77,7 +77,7 @@ at t/a/vm ping -i 0.5 -w 60 10.0.2.40 >"$work/dead" 2>&1 &
 # An address is pinged in vain, as DHCP servers do. Then a machine on another host takes it.
 prints Unreachable at t/a/vm ping -c 1 -w 10 10.0.2.51 || fail "an unused address isn't unreachable"
 quietly at t/b/late sh -c 'ip addr add 10.0.2.51/24 dev eth0; ip neigh flush dev eth0; ping -c 1 -i 0.1 -w 1 -I 10.0.2.51 10.0.1.11' ||
-    fail "a machine that came late is cut off"
+    fail_timed "a machine that came late is cut off"
 
 # Machines may send 1458 bytes, and VXLAN takes 1450.
 at h2 sh -c 'ip link add vx mtu 1450 type vxlan id 100 dstport 4789 local 192.0.2.2 remote 192.0.2.1
@@ -97,7 +97,7 @@ quietly talk t/a/vm refused 10.0.1.13 || fail "an error about a question is drop
 for hop in left right; do at t/b/$hop ip addr add 198.51.100.1/32 dev lo; done
 for hop in left right; do quietly talk t/b/$hop connect 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
 
-wait $replaced || { cp "$work/replaced" "$work/out"; fail "a replaced gateway isn't found within 30 s"; }
+wait $replaced || { cp "$work/replaced" "$work/out"; fail_timed "a replaced gateway isn't found within 30 s"; }
 says "$work/dead" Unreachable || fail "a dead neighbor isn't given up"
 quietly at t/b/late sh -c 'ip addr add 10.0.2.40/24 dev eth0; arping -U -c 1 -I eth0 10.0.2.40'
 # Only the sender's host marked it as unreachable, and that host asks again after 3 s.

@@ -33,7 +33,7 @@ stretch() {
     done
     echo "$1: longest silence $worst ms (TCP $longest)"
     [ "$dead" = 0 ] || fail "$1: connections died: $dead"
-    [ $worst -le "$most" ] && [ $longest -le $((2 * most + 500)) ] || fail "$1: that is too long"
+    [ $worst -le "$most" ] && [ $longest -le $((2 * most + 500)) ] || fail_timed "$1: that is too long"
 }
 
 # carried HOST CARD: bytes that it sent so far.

@@ -3,8 +3,8 @@
 #   run.sh BINARY [beside | alone] [full]    only those that may run beside others, or only those that load the machine; full: each
 #                                            example as an unprivileged user as well, uplinks by both routing daemons, a long flood
 # Labs wait most of the time and see nothing of each other, so several run at once: `quiet` ones beside each other, and beside them
-# one that is `timed`, as it measures gaps of milliseconds. Where what is `loud` runs nothing else does. What fails beside others runs
-# again alone, and that counts: it may have missed a deadline because of them.
+# one that is `timed`, as it measures gaps of milliseconds. Where what is `loud` runs nothing else does. A check that fails by `fail_timed`
+# beside others may have missed its deadline because of them, so its lab runs again alone. Any other failure is final.
 set -u
 binary=$1 part=${2:-all} depth=${3:-}
 here=$(cd "$(dirname "$0")/../.." && pwd)
@@ -12,25 +12,11 @@ work=$(mktemp -d); chmod 755 "$work"
 trap 'code=$?; trap "" TERM; kill $(jobs -rp) 2>/dev/null; wait; rm -rf "$work"; exit $code' EXIT
 trap 'exit 130' INT TERM HUP
 # A place that an unprivileged user can read, wherever the repository is.
-cp "$binary" "$work/selvage"; cp -r "$here/cluster-examples" "$here/Tests/Lab/"{clients,eventually}.sh "$work/"; chmod -R a+rX "$work"
-mkdir "$work/out"
+cp "$binary" "$work/selvage"; cp -r "$here/cluster-examples" "$here/Tests/Lab/"{clients,eventually,verdicts}.sh "$work/"; chmod -R a+rX "$work"
 python3 "$here/Tests/Lab/together.py" "$work" "$work"/cluster-examples/*.yaml >"$work/clusters" || exit
 
-run() {     # run NAME COMMAND...; $unit is what runs it again
-    local name=$1 began=$SECONDS result=ok output; shift
-    output=$(mktemp "$work/out/XXXXXX")
-    "$@" >"$output" 2>&1 || { result=FAILED; [ -z "$beside" ] || { result=again; echo "$unit" >>"$work/again"; }; }
-    {
-        flock 9
-        printf '%-7s %s (%s s)\n' $result "$name" $((SECONDS - began)) | tee -a "$work/results"
-        [ $result = ok ] || sed 's/^/        /' "$output" | tail -n 40
-    } 9>"$work/lock"
-}
-script() {      # script NAME FILE [VARIABLE=VALUE...]
-    local unit; unit="script $(printf '%q ' "$@")"
-    # One that hangs must not hold up the others: it takes less than two minutes, and four at full depth.
-    run "$1" timeout --foreground "$([ -z "$depth" ] && echo 240 || echo 900)" env "${@:3}" bash "$here/Tests/Lab/$2" "$work/selvage"
-}
+scripts=$here/Tests/Lab
+. "$scripts/runner.sh"
 
 # A lab takes a fifth of a processor on average, and more while it starts.
 at_once=$(($(nproc) + 1))
@@ -40,14 +26,7 @@ quiet() {
 }
 # modestly COMMAND...: in a subshell; it yields the processors to the lab that is timed.
 modestly() { renice --priority 5 --pid $BASHPID >/dev/null; "$@"; }
-# whole COMMAND...: notes that it began, and that it ran to its end: a shell that dies in between must not pass for a success.
-whole() { echo "$*" >>"$work/begun"; "$@"; echo "$*" >>"$work/ended"; }
 
-# leaves_nothing LAB [COMMAND...]: ends a lab; the command runs it as another user.
-leaves_nothing() {
-    "${@:2}" bash -c "'$work/selvage' lab down --lab $1 && ! pgrep -f 'lab [s]upervise.*$1 ' &&
-        ! ls -d /run/selvage-labs/$1 /tmp/selvage-labs-*/$1 2>/dev/null | grep -q ."
-}
 unprivileged="setpriv --reuid=nobody --regid=nogroup --clear-groups --no-new-privs env -u XDG_RUNTIME_DIR HOME=/nonexistent"
 example() {     # example NAME USER: a lab of the example, as this user (self) or an unprivileged one (nobody)
     local name=$1 user=$2 lab=test-$1-$2 as= unit="example $1 $2"
@@ -141,20 +120,12 @@ loud_labs() {
     script "nodes that die with 100,000 connections, and one after another" restarts.sh
 }
 
-beside=
 if [ "$part" != alone ]; then
     beside=1
     whole timed_labs &
     whole quiet_labs &
     wait
-    beside=
-    if [ -e "$work/again" ]; then
-        sort -u "$work/again" >"$work/alone"
-        while read -r unit <&3; do eval "$unit"; done 3<"$work/alone"
-    fi
+    second_tries
 fi
 [ "$part" = beside ] || whole loud_labs
-again=$(grep -c ^again "$work/results")
-echo "$(grep -c ^ok "$work/results") passed, $again of them at the second try; $(grep -c ^FAILED "$work/results") failed"
-if ! diff <(sort "$work/begun") <(sort "$work/ended") >"$work/lost"; then echo "FAILED: not run to the end:"; cat "$work/lost"; exit 1; fi
-! grep -q ^FAILED "$work/results"
+summary

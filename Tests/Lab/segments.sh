@@ -33,7 +33,7 @@ stretch() {
         [ "$gap" -gt "$worst" ] && worst=$gap
     done
     echo "$words: $worst pings of 10 ms lost in a row"
-    [ "$worst" -le "$most" ] || fail "$words: too many"
+    [ "$worst" -le "$most" ] || fail_timed "$words: too many"
 }
 # goes_on [N...]: all, or these, are answered now.
 goes_on() {

@@ -19,7 +19,7 @@ told() { eventually 30 all_say "$1" || fail "$2"; }
 # others COUNT: so many sessions have been established since they were first.
 others() {
     status --json >"$work/status"
-    python3 - "$work/status" "$work/before" "$1" <<'PY' || { status >"$work/out"; fail "others were not left alone"; }
+    python3 - "$work/status" "$work/before" "$1" <<'PY' || { status >"$work/out"; fail_timed "others were not left alone"; }
 import json, sys
 def sessions(file):
     return {p["address"]: p.get("sinceMilliseconds") for h in json.load(open(file)).values() for u in h for p in u["peers"] if p["state"] == "established"}
@@ -120,7 +120,7 @@ hears_end() {
     while sends && [ $(($(now) - began)) -lt 20000 ]; do :; done
     took=$(($(now) - began))
     echo "$what: the provider sent there for $took ms more"
-    [ $took -le "${ENDS:-3000}" ] || fail "$what: the provider was not told"
+    [ $took -le "${ENDS:-3000}" ] || fail_timed "$what: the provider was not told"
 }
 hears_end "an uplink is disabled" change '/h1-isp1: {/s/{ address/{ enabled: false, address/'
 good; told '^100.64.1.1 *65100 *established' "the session is not there again"
@@ -184,7 +184,7 @@ cp "$work/watched" "$work/out"
 read -r word all _ daemons < <(cat "$work/watched")
 [ "$word" = all ] || fail "not all nodes know $routes routes"
 echo "$routes routes: all nodes know them $all ms after the first daemon had all of them (the last $daemons ms after it)"
-[ "$all" -le $((within + daemons)) ] || fail "it took $all ms, $within at most"
+[ "$all" -le $((within + daemons)) ] || fail_timed "it took $all ms, $within at most"
 "$selvage" trace acme/web/www2 'icmp to 20.0.77.1' --lab $lab >"$work/out"; grep -q '20.0.77.0/24 via 100.64' "$work/out" || fail "a route of many is not gone by"
 # They go as they came.
 at isp1 pkill -9 -f "bgpd -f $files" ; at isp2 pkill -9 gobgpd
@@ -199,7 +199,8 @@ status() { "$selvage" bgp status -o wide --lab $lab --host h1 "$@"; }
 told 'announces nothing' "a host without a leader announces for ever"
 took=$(($(now) - alone))
 echo "without a leader for 4 s: nothing was announced after $took ms"
-[ $took -ge 4000 ] && [ $took -le 12000 ] || fail "it is not what was said"
+[ $took -ge 4000 ] || fail "it stopped announcing too early"
+[ $took -le 12000 ] || fail_timed "it stopped announcing too late"
 quietly "$selvage" lab start h2 --lab $lab || fail "lab start h2"
 told '^  announces 203.0.113.0' "with a leader it does not announce again"
 echo passed

@@ -45,7 +45,7 @@ YAML
     for a in h1 h2 h3; do for b in h1 h2 h3; do [ $a = $b ] || becomes $a $b up 5; done; done
     carries acme/web/one acme/web/two 10.0.1.12
     echo "$tunnel: TCP carries $carried Mbit/s"
-    [ "${carried:-0}" -ge "${LEAST:-20}" ] || fail "$tunnel: TCP crawls"
+    [ "${carried:-0}" -ge "${LEAST:-20}" ] || fail_timed "$tunnel: TCP crawls"
     if [ $tunnel = vxlan ]; then
         # As cards do: what crosses the cable are single packets, and the host gets them joined.
         at h2 timeout 20 tcpdump -Z root -ni eth0 -c 1 'tcp and greater 3000' >"$work/joined" 2>&1 & joined=$!
@@ -65,24 +65,24 @@ YAML
         set -- $pair
         becomes "$1" "$2" down 5
         echo "$tunnel: $1 knew of its tunnel to $2 at most $((since - cut)) ms after the cut began, $((since - done)) after it ended"
-        [ $((since - done)) -lt 300 ] || fail "$tunnel: $1 knew it too late"
+        [ $((since - done)) -lt 300 ] || fail_timed "$tunnel: $1 knew it too late"
     done
     becomes h1 h3 up 1
-    "$selvage" cluster list --lab $lab | grep -q dead && fail "$tunnel: a node is dead to the others"
+    "$selvage" cluster list --lab $lab | grep -q dead && fail_timed "$tunnel: a node is dead to the others"
     "$selvage" trace acme/web/one 'icmp to 10.0.1.12' --lab $lab | grep -q 'does not answer through its tunnel' || fail "$tunnel: trace does not tell"
     healed=$(now); sound h2
     for pair in "h1 h2" "h2 h1" "h3 h2"; do
         set -- $pair
         becomes "$1" "$2" up 5
-        [ $((since - healed)) -lt 2500 ] || fail "$tunnel: $1 knew late that its tunnel works"
+        [ $((since - healed)) -lt 2500 ] || fail_timed "$tunnel: $1 knew late that its tunnel works"
     done
     at acme/web/one ping -c 1 -W 2 10.0.1.12 >/dev/null || fail "$tunnel: ping"
     # A node that is killed says nothing, one that ends says so.
     cut=$(now); "$selvage" lab kill h3 --lab $lab >/dev/null; done=$(now)
     becomes h1 h3 down 5
-    [ $((since - done)) -lt 300 ] || fail "$tunnel: the end of h3 was known late"
+    [ $((since - done)) -lt 300 ] || fail_timed "$tunnel: the end of h3 was known late"
     "$selvage" lab start h3 --lab $lab >/dev/null
     becomes h1 h3 up 10; becomes h3 h2 up 10
-    "$selvage" lab down --lab $lab >/dev/null
+    down
 done
 echo "dead tunnels are known in time"

@@ -80,7 +80,7 @@ kill $two 2>/dev/null; wait
 for n in 1 2; do
     gap=$(longest "$work/ping.$n" "$(sed -n 's/.*icmp_seq=\([0-9]*\).*/\1/p' "$work/ping.$n" | tail -1)")
     echo "ping $n: $gap of 10 ms lost in a row"
-    [ "$gap" -le "$most" ] || fail "ping $n was cut off for too long"
+    [ "$gap" -le "$most" ] || fail_timed "ping $n was cut off for too long"
 done
 # Without the port the interface goes.
 for port in rack1 rack2; do quietly "$selvage" delete port acme/app/$port --lab $lab || fail "$port can't be removed"; done
