@@ -8,6 +8,10 @@ import PackageDescription
 /// Set by `make fuzz` to the path of libFuzzer: the rooms are then built with coverage, and the fuzz target is there.
 let fuzzer = ProcessInfo.processInfo.environment["SELVAGE_FUZZER"]
 
+/// Set by CI. Elsewhere warnings stay warnings, because a newer compiler may have new ones.
+let warningsAreErrors = ProcessInfo.processInfo.environment["SELVAGE_WARNINGS"] == "errors"
+let strictC: [CSetting] = warningsAreErrors ? [.unsafeFlags(["-Werror"])] : []
+
 let strict: [SwiftSetting] =
     [
         .swiftLanguageMode(.v6),
@@ -17,6 +21,7 @@ let strict: [SwiftSetting] =
         // Programs and tests are made of the same optimized objects: this costs neither speed nor time to build.
         .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
     ] + (fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])])
+    + (warningsAreErrors ? [.unsafeFlags(["-warnings-as-errors"])] : [])
 
 /// For rooms that no packet waits for: LLVM alone optimizes them. They take a third of the time to compile, and less memory.
 let small =
@@ -56,15 +61,15 @@ let package = Package(
     name: "selvage",
     products: [.executable(name: "selvage", targets: ["selvage"])],
     dependencies: [
-        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
+        .package(url: "https://github.com/apple/swift-collections", exact: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
         // For its copy of libyaml, `CYaml`, which isn't part of its versioned interface.
-        .package(url: "https://github.com/jpsim/Yams", .upToNextMinor(from: "6.2.2")),
+        .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
     ],
     targets: [
         // Floor 0: C that Swift cannot see.
-        .target(name: "CLinux"),
+        .target(name: "CLinux", cSettings: strictC),
         .systemLibrary(
             name: "CNetlink", pkgConfig: "libnl-genl-3.0", providers: [.apt(["libnl-3-dev", "libnl-genl-3-dev"])]),
 
@@ -230,7 +235,7 @@ let package = Package(
             name: "TestSupport", dependencies: ["Wire", "Topology", "FlowTables", "Manifest"],
             path: "Tests/TestSupport",
             swiftSettings: strict),
-        .target(name: "CCount", path: "Tests/Bench/CCount"),
+        .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),
         .executableTarget(
             name: "selvage-bench",
             dependencies: [
@@ -290,7 +295,7 @@ if let fuzzer {
                 "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
                 "Neutron",
                 "TestSupport",
-                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             path: "Tests/Fuzz", exclude: ["Corpus"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],

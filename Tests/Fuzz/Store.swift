@@ -6,6 +6,7 @@ import Foundation
 import Founding
 import Machines
 import NIOCore
+import NIOEmbedded
 import Neutron
 import Node
 import TLS
@@ -58,26 +59,33 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
     }
 }
 
-/// A stream of frames, as it comes.
+/// A stream of frames, from a stranger and from a member. Where TCP cuts it must not matter.
 private func fuzzFrames(_ bytes: [UInt8]) {
     _ = try? Frame(decoding: bytes)
-    let decoder = NIOSingleStepByteToMessageProcessor(FrameCutter())
-    _ = try? decoder.process(buffer: ByteBuffer(bytes: bytes)) { _ in }
+    for isTrusted in [false, true] {
+        let cut = Int(bytes.last ?? 0) % (bytes.count + 1)
+        let whole = frames(in: [bytes[...]], isTrusted: isTrusted)
+        let pieces = frames(in: [bytes[..<cut], bytes[cut...]], isTrusted: isTrusted)
+        precondition(whole == pieces, "a stream has \(whole) frames, and \(pieces) in two pieces")
+    }
 }
 
-/// The same cuts as the decoder of a connection makes.
-private struct FrameCutter: NIOSingleStepByteToMessageDecoder {
-    mutating func decode(buffer: inout ByteBuffer) throws -> [UInt8]? {
-        guard let length = buffer.getInteger(at: buffer.readerIndex, as: UInt32.self), length > 0, length <= 4096,
-            buffer.readableBytes >= 4 + Int(length)
-        else { return nil }
-        buffer.moveReaderIndex(forwardBy: 4)
-        let bytes = buffer.readBytes(length: Int(length))
-        if let bytes { _ = try? Frame(decoding: bytes) }
-        return bytes
+/// Counts the frames that a connection's decoder finds before the first error.
+private func frames(in pieces: [ArraySlice<UInt8>], isTrusted: Bool) -> Int {
+    let decoder = FrameDecoder()
+    if isTrusted {
+        decoder.trust()
     }
-
-    mutating func decodeLast(buffer: inout ByteBuffer, seenEOF: Bool) throws -> [UInt8]? { try decode(buffer: &buffer) }
+    let channel = EmbeddedChannel(handler: ByteToMessageHandler(decoder))
+    for piece in pieces {
+        guard (try? channel.writeInbound(ByteBuffer(bytes: piece))) != nil else { break }
+    }
+    var count = 0
+    while (try? channel.readInbound(as: Frame.self)) != nil {
+        count += 1
+    }
+    _ = try? channel.finish()
+    return count
 }
 
 /// Messages, one after the other, for a member that follows.

@@ -67,15 +67,29 @@ import Topology
         let cluster = try await TestCluster.of(3)
         let leader = try await cluster.leader()
         let other = try #require(cluster.running.first { $0.id != leader.id })
-        async let outcome = other.submit([bridge("meanwhile")], timeout: .seconds(10))
-        await cluster.stop(leader.id.value)
-        #expect(wasDone(try await outcome))
-        #expect(wasDone(try await other.submit([bridge("after")], timeout: .seconds(10))))
-        // And back again.
-        try await cluster.start(leader.id.value)
-        try await cluster.wait("the old leader follows") {
-            try cluster[leader.id.value].state.topology.bridges.count == 2
+        // A lease takes one more block each time it is done. With so many under way, some reach the log and are sent again.
+        let clients = 32
+        let leasesPerClient = 16
+        let lease = Transaction.Operation.lease(pool: "pool", blocks: 0..<1024, count: 1, other.id)
+        func leased(_ replica: Replica) -> Int { replica.state.leases["pool"]?.first?.blocks.count ?? 0 }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for client in 0..<clients {
+                group.addTask {
+                    for number in 0..<leasesPerClient {
+                        let outcome = try await other.submit([lease], timeout: .seconds(30))
+                        #expect(wasDone(outcome))
+                        guard client == 0, number == 2 else { continue }
+                        await cluster.stop(leader.id.value)
+                    }
+                }
+            }
+            try await group.waitForAll()
         }
+        try await other.barrier()
+        #expect(leased(other) == clients * leasesPerClient)
+        // And back again.
+        let returned = try await cluster.start(leader.id.value)
+        try await cluster.wait("the old leader follows") { returned.state.digest == other.state.digest }
         await cluster.stopAll()
     }
 
