@@ -23,6 +23,7 @@ DEPTH ?=
 WRITES ?= 2000
 FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-x86_64.a) \
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
+RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
 .PHONY: build help lab test test-all tests unit reference lint sim floors cluster package upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
@@ -40,7 +41,7 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, package, kernel
 	@.ci/test
 
-test-all: setup-test  ## the same at full depth, and an upgrade from the last release: before a release, and after deep changes
+test-all: setup-test  ## the same at full depth, and upgrades from all releases: before a release, and after deep changes
 	$(MAKE) DEPTH=full lint build sim cluster examples package floors unit kernel guests upgrade operation integrations fuzz
 
 tests: setup-build
@@ -54,13 +55,16 @@ unit: tests          ## the tests of the rooms; ONLY=NAME for some. While you wo
 reference:           ## write the tables of docs/manifest.md and docs/counters.md from the declarations
 	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY="ReferenceTests --filter ReportTests"
 
-lint:                ## formatting and file rules
+lint:                ## formatting and file rules; shellcheck, ruff and mypy for scripts
+	@.ci/setup lint
+	.ci/lint-scripts
 	swift format lint --strict --recursive --parallel --configuration .swift-format Package.swift Sources Tests
 	@! find Sources Tests -name '*.swift' | xargs awk 'FNR == 1 && !/SPDX/ { print FILENAME ": its first line must name the license" }' | grep .
 	@find Sources -name '*.swift' | xargs awk '/^ *(package|public) (final |indirect )?(struct|enum|class|protocol) / && above !~ /^ *\/\/\// \
 		{ print FILENAME ":" FNR ": say above it what this type is for"; bad = 1 } !/^ *@/ { above = $$0 } END { exit bad }'
 
 examples: build setup-test   ## every example in a lab, with real clients, as this user and as an unprivileged one
+	Tests/Lab/runner-test.sh $(abspath $(BIN))
 	Tests/Lab/run.sh $(abspath $(BIN)) $(or $(PART),all) $(DEPTH)
 
 sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clusters from FROM on, and known bugs that must show
@@ -91,8 +95,8 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 package: build setup-test    ## the Debian package in containers: install, plugins, purge
 	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
 
-upgrade: build setup-test    ## hosts of the last release, built from history, that are upgraded under load
-	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
+upgrade: build setup-test    ## hosts of each release, built from history, that are upgraded under load. The kernel's engine needs root
+	Tests/Cluster/upgrades.sh $(abspath $(BIN)) $(RELEASED)
 
 operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard; the API under big changes. Needs root
 	@.ci/setup operation
@@ -105,7 +109,8 @@ integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenSt
 	@.ci/setup integrations
 	lintian --allow-root .build/deb/*.deb
 	for part in $(or $(PART),podman cri docker libvirt lxd openstack together); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
-	$(if $(PART),,/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)")
+	$(if $(PART),,for version in $(RELEASED); do old=$$(Tests/Cluster/build-release $$version) && \
+		/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$old" || exit; done)
 
 kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode Linux
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }

@@ -47,9 +47,9 @@ class Place:
 class Hosts(Cluster):
     """A cluster whose nodes are hosts 192.0.2.1, .2, ... with the ports and tunnels of real ones."""
 
-    def __init__(self, binary, directory):
+    def __init__(self, binary, directory, datapath="userspace"):
         super().__init__(binary, directory)
-        self.places = {}
+        self.places, self.datapath = {}, datapath
 
     def place(self, name):
         if name not in self.places:
@@ -70,7 +70,7 @@ class Hosts(Cluster):
     def start(self, name, *more, wait=True):
         log = open(f"{self.directory}/{name}.log", "a")
         command = self.places[name].command(
-            self.binary, "node", "--data", self.data(name), "--socket", self.socket(name), "--datapath", "userspace", *more)
+            self.binary, "node", "--data", self.data(name), "--socket", self.socket(name), "--datapath", self.datapath, *more)
         self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
         if wait:
             wait_for(lambda: self.get(name, "/healthz")[0] == 200, 20, f"{name} answers")
@@ -86,6 +86,8 @@ class Hosts(Cluster):
         return machine
 
     def stop(self):
-        super().stop()
-        for place in self.places.values():
-            place.end()
+        try:
+            super().stop()
+        finally:
+            for place in self.places.values():
+                place.end()

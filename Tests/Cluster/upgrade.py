@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Three hosts that are upgraded one after the other while they are written to and a connection goes through them.
+"""Three hosts that are upgraded one after the other while they are written to and a connection and pings go through them.
 
-    upgrade.py BINARY [OLDER BINARY]
+    upgrade.py BINARY [OLDER BINARY]       in the environment: TUNNEL (vxlan), DATAPATH (userspace)
 
 With an older binary, one host also goes back to it before the upgrade is finished, and the upgrade can't be finished before all
-hosts are new. Without one, each node is restarted as it is. What was acknowledged is there, once, whatever ran where.
+hosts are new; afterwards its command still works. Without one, each node is restarted as it is. What was acknowledged is there,
+once, whatever ran where. No ping is lost, except with the userspace engine while the node at one of its ends restarts.
 """
 import os
 import subprocess
@@ -15,14 +16,29 @@ import threading
 
 from cluster import Refused, wait_for
 from hosts import Hosts, isolate
+from old_commands import use_old_command
+from pings import Pings
 
 NODES = ("n1", "n2", "n3")
 ECHO = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../Lab/echo.py")
-NETWORK = """
+TUNNEL, DATAPATH = os.environ.get("TUNNEL", "vxlan"), os.environ.get("DATAPATH", "userspace")
+NETWORK = f"tunnel: {TUNNEL}" + """
 tenants:
   t:
-    bridges: { b: {}, web: { subnet: 10.0.1.0/24, ports: { one: {}, two: {} } } }
+    securityGroups: { ping: { in: [{ protocol: icmp }] } }
+    bridges:
+      b: {}
+      web:
+        subnet: 10.0.1.0/24
+        ports: { one: {}, two: {}, guarded: { mac: "52:54:00:00:00:02", address: 10.0.1.12/24, security: ping } }
 """
+# Pings between the machines of two hosts, by their names.
+pings = {}
+
+
+def begin(step, restarting=None):
+    for hosts, stream in pings.items():
+        stream.begin(step, may_lose=DATAPATH == "userspace" and restarting in hosts)
 
 
 class Writer(threading.Thread):
@@ -55,6 +71,7 @@ class Writer(threading.Thread):
 
 def restart(c, name, binary):
     """As a service manager does it; n3's node is killed."""
+    begin(f"{name} restarts as {binary}", restarting=name)
     if name != "n3":
         c.processes[name].terminate()
         c.processes[name].wait(20)
@@ -62,6 +79,7 @@ def restart(c, name, binary):
     c.binary = binary
     c.start(name)
     wait_for(lambda: c.get(name, "/readyz")[0] == 200, 20, f"{name} is back")
+    begin(f"{name} runs as {binary}")
 
 
 def ports(c, name):
@@ -104,13 +122,15 @@ def upgrade(c, writer, machine, new, old):
             writer.goes_on(f"with {name} as leader")
     wait_for(lambda: len({n["version"] for n in c.status("n1")["nodes"]}) == 1, 20, "all nodes tell their version")
     # n2 leads, and n1 has had no reason to connect to the new n3.
+    begin("the upgrade is finished")
     c.ask("n1", "cluster", "upgrade", "--yes")
     writer.goes_on("when the upgrade is finished")
 
 
 def main(new, old):
     with tempfile.TemporaryDirectory(prefix="selvage-upgrade-") as directory:
-        c = Hosts(old, directory)
+        c = Hosts(old, directory, DATAPATH)
+        talker = server = None
         try:
             c.found("n1")
             for name in NODES[1:]:
@@ -118,10 +138,19 @@ def main(new, old):
             wait_for(lambda: sum(r == "voter" for r in c.roles("n1").values()) == 3, 20, "three voters")
             one = c.machine("n1", "tap1", "52:54:00:00:00:01", "10.0.1.11/24")
             two = c.machine("n3", "tap3", "52:54:00:00:00:03", "10.0.1.13/24")
+            guarded = c.machine("n2", "tap2", "52:54:00:00:00:02", "10.0.1.12/24")
             open(f"{directory}/net.yaml", "w").write(NETWORK)
             c.ask("n1", "apply", f"{directory}/net.yaml")
             c.ask("n1", "bind", "t/web/one", "n1", "tap1", "--wait")
             c.ask("n1", "bind", "t/web/two", "n3", "tap3", "--wait")
+            c.ask("n1", "bind", "t/web/guarded", "n2", "tap2", "--wait")
+            for first, second, machine in (1, 2, one), (2, 3, guarded), (3, 1, two):
+                if DATAPATH == "kernel":
+                    # ARP needs the node.
+                    for other in {1, 2, 3} - {first}:
+                        machine.run(*f"ip neighbor replace 10.0.1.1{other} lladdr 52:54:00:00:00:0{other} dev eth0".split())
+                pings[f"n{first}", f"n{second}"] = Pings(machine, f"10.0.1.1{second}", f"{directory}/pings-{first}-{second}")
+            begin("all nodes are old")
             server = subprocess.Popen(two.command(sys.executable, ECHO, "serve"), stdout=subprocess.PIPE, text=True)
             assert server.stdout.readline() == "ready\n"
             talker = subprocess.Popen(one.command(sys.executable, ECHO, "talk", "10.0.1.13", "3600"), stdout=subprocess.PIPE, text=True)
@@ -140,13 +169,20 @@ def main(new, old):
                 assert found <= set(writer.written) | set(writer.unsure), "there is what nobody wrote"
             alarms = c.status("n1").get("alarms", [])
             assert not alarms, f"alarms: {alarms}"
-            for process in talker, server:
-                process.kill()
-                process.wait()
+            if old != new:
+                begin("the old command is used")
+                use_old_command(old, new, directory, "n1")
+            sent, lost = map(sum, zip(*(stream.finish() for stream in pings.values())))
+            print(f"{DATAPATH} engine, {TUNNEL}: of {sent} pings {lost} were lost while their own hosts' nodes restarted, and no others")
             print(f"{len(writer.written)} acknowledged writes, {len(writer.unsure)} unsure, and one connection while all nodes were "
                   f"replaced{' and one went back' if old != new else ''}: nothing lost")
             print("1 passed, 0 failed")
         finally:
+            for stream in pings.values():
+                stream.end()
+            for process in filter(None, (talker, server)):
+                process.kill()
+                process.wait()
             c.stop()
 
 

@@ -38,7 +38,7 @@ def on(name, command, text=""):
 def rack(name, number, binary):
     servers[name] = Server(binary, f"192.0.2.{number}")
     on(name, "make install")
-    if binary == old:
+    if servers[name].run("selvage --version") == "0.2.0":
         # Version 0.2.0 doesn't notify.
         servers[name].run("sed -i /^Type=/d /usr/lib/systemd/system/selvage.service")
 
