@@ -259,7 +259,7 @@ let package = Package(
         tests("Machines", ["Wire", "Fields", "Topology"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
         tests("Command", ["Endpoints", "API"]),
-        tests("Node", ["Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
+        tests("Node", ["Agent", "Wire", "Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
         tests(
             "Store",
             ["Manifest", "Consensus", "SQLite", "TLS", "Topology", .product(name: "NIOCore", package: "swift-nio")],

@@ -11,7 +11,7 @@ import Topology
 struct NodeEndpoints {
     let node: any NodeInterface
 
-    var all: [Endpoint] { [health, ready, metrics, trace] + Questions.plain.map { $0.endpoint(of: node) } }
+    var all: [Endpoint] { [health, ready, metrics, trace, release] + Questions.plain.map { $0.endpoint(of: node) } }
 
     private var health: Endpoint {
         Endpoint(
@@ -52,6 +52,28 @@ struct NodeEndpoints {
             try call.mayRead(nil)
             let text = try await Questions.metrics.ask(node, host: call.query["host"])
             return Reply(status: 200, type: MetricsText.type, body: .bytes(ByteBuffer(string: text)))
+        }
+    }
+
+    private var release: Endpoint {
+        Endpoint(
+            method: .post, path: "/v1/node/release", id: "node-release", tag: "node",
+            summary: "Give an interface that was bound to a port back to its host.", access: .operator,
+            parameters: [
+                .query("interface", .string(), "The closed interface."),
+                .query("host", .string(), "Its host. Default: this node's."),
+            ],
+            answers: [
+                .init(
+                    status: 200, text: "The interface isn't closed now.",
+                    schema: .object([.init("wasClosed", .boolean, required: true, "Whether it was closed.")]))
+            ], problems: [400, 404, 409, 502, 503]
+        ) { [node] call in
+            guard let interface = call.query["interface"], HostInterface.isValid(interface) else {
+                throw APIError.badRequest("interface must be the name of an interface")
+            }
+            let wasClosed = try await node.release(interface, on: call.query["host"] ?? node.name)
+            return .json(["wasClosed": .boolean(wasClosed)] as Value)
         }
     }
 

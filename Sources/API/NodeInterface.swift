@@ -21,6 +21,8 @@ package protocol NodeInterface: ReplicatedNode {
     func updateLeg(in bridge: DevicePath) async throws
     /// The reason why a port that belongs on this host isn't bound.
     func problem(of port: PortPath) async -> String?
+    /// Gives a closed interface back to its host. Returns false if it wasn't closed.
+    func release(_ interface: String, on host: String) async throws -> Bool
     /// Answers a call of Docker's plugin protocol; `nil` for an unknown one.
     func answerDocker(_ call: String, _ body: Value) async -> Value?
 

@@ -31,11 +31,18 @@ extension Agent {
     ) -> (unbound: [PortPath], coming: [(path: PortPath, interface: String)]) {
         let paths = concerned.union(control.lingering.keys)
         var wanted: [PortPath: String] = [:]
+        var refused: [PortPath: String] = [:]
         for path in paths {
             // The interface that a machine is about to move to is opened too, so that its first frame passes.
-            wanted[path] = control.topology.ports[path]?.interface(on: host)
+            guard let interface = control.topology.ports[path]?.interface(on: host) else { continue }
+            if let reason = control.boundary.vital.reasons[interface] {
+                refused[path] = "\(interface) \(reason), and stays the host's: \(VitalInterfaces.remedy)"
+            } else {
+                wanted[path] = interface
+            }
         }
         var changed: [PortPath] = []
+        var leaving: [PortPath: PortNumber] = [:]
         let now = monotonicNanoseconds()
         let wantedInterfaces = Set(wanted.values)
         // Unbind first: another port may need the interface.
@@ -57,12 +64,19 @@ extension Agent {
                 continue
             }
             control.lingering[path] = nil
+            leaving[path] = number
+        }
+        if !leaving.isEmpty {
+            let names = Set(leaving.keys.map(\.description))
+            control.boundary.unbind(where: names.contains)
+        }
+        for (path, number) in leaving {
             try? datapath.removePort(number)
             control.numbers[path] = nil
             control.interfaces[path] = nil
             changed.append(path)
         }
-        for path in paths where wanted[path] == nil { control.problems[path] = nil }
+        for path in paths where wanted[path] == nil { control.problems[path] = refused[path] }
         var coming: [(path: PortPath, interface: String)] = []
         for (path, interface) in wanted where control.numbers[path] == nil {
             if interfaceExists(interface) {
@@ -71,13 +85,16 @@ extension Agent {
                 control.problems[path] = "interface \(interface) does not exist"
             }
         }
-        return (changed, coming)
+        // If the datapath runs out of ports, machines get theirs before health checks do.
+        let isMonitor = { [ports = control.topology.ports] (path: PortPath) in ports[path]?.isMonitor == true }
+        return (changed, coming.filter { !isMonitor($0.path) } + coming.filter { isMonitor($0.path) })
     }
 
     func openBindings(
         _ control: inout Control, _ coming: [(path: PortPath, interface: String)]
     ) -> [PortPath] {
         var changed: [PortPath] = []
+        var bound: [(interface: String, port: String, isGuarded: Bool)] = []
         for (port, result) in zip(coming, datapath.addPorts(coming.map { .interface($0.interface) })) {
             switch result {
             case .success(let number):
@@ -85,9 +102,11 @@ extension Agent {
                 control.interfaces[port.path] = port.interface
                 control.problems[port.path] = nil
                 changed.append(port.path)
+                bound.append((port.interface, port.path.description, datapath.isGuarded(number)))
             case .failure(let error): control.problems[port.path] = "\(error)"
             }
         }
+        control.boundary.bind(bound)
         return changed
     }
 

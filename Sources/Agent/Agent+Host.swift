@@ -13,8 +13,10 @@ extension Agent {
     /// - Returns: reports for operators.
     package func followHost(linksChanged: Bool) -> [HostReport] {
         control.withLock { control in
-            let damage = datapath.repair(linksChanged: linksChanged)
-            guard linksChanged || !damage.needsNoSetup else {
+            var damage = datapath.repair(linksChanged: linksChanged)
+            let hasOtherVitals = (linksChanged || control.boundary.needsSurvey()) && surveyHost(&control)
+            if let report = control.boundary.repair() { damage.reports.append(report) }
+            guard linksChanged || hasOtherVitals || !damage.needsNoSetup else {
                 // Another process may have let go of a tunnel's UDP port.
                 if control.tunnelProblem != nil, reconcileTunnels(&control) {
                     _ = publish(&control, changed: Set(control.topology.hosts.keys.map(Tag.host)))

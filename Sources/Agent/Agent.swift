@@ -28,10 +28,14 @@ package final class Agent: Sendable {
     struct Control {
         var topology = Topology()
         var fabric: Fabric
+        var boundary: HostBoundary
+        var cluster = ClusterView()
         var threads: [PacketThread] = []
         var numbers: [PortPath: PortNumber] = [:]
         var interfaces: [PortPath: String] = [:]
         var problems: [PortPath: String] = [:]
+        /// Bound ports that carry nothing, because the node stops.
+        var withdrawn: Set<PortPath> = []
         /// Ports that moved to another host, with the time until which frames from their interface here are accepted, monotonic
         /// nanoseconds.
         var lingering: [PortPath: UInt64] = [:]
@@ -60,6 +64,10 @@ package final class Agent: Sendable {
     }
 
     let control: Mutex<Control>
+    /// A copy of the boundary's, for readers that can't wait for `control`.
+    let vital = Mutex(VitalInterfaces())
+    /// Readable when ``followHost(linksChanged:)`` may have something to repair.
+    package let repairTriggers: [Int32]
     let routeWorker: SerialThread
     let prober: PathProber
     private let announcer: Announcer
@@ -79,7 +87,8 @@ package final class Agent: Sendable {
     ///   - say: receives log lines for operators.
     /// - Throws: ``SystemError`` if no thread can be started.
     package init(
-        host: String, datapath: any Datapath, logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
+        host: String, datapath: any Datapath, boundary: HostBoundary,
+        logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
         onPortsWanted: @escaping @Sendable () -> Void = {}, onMachines: @escaping @Sendable () -> Void = {},
         onDetours: @escaping @Sendable () -> Void = {},
@@ -93,7 +102,8 @@ package final class Agent: Sendable {
         self.datapath = datapath
         machines = MachineNotes(onNews: onMachines)
         routeWorker = try SerialThread("sel-routes")
-        control = Mutex(Control(fabric: Fabric(Topology(), localHost: host)))
+        control = Mutex(Control(fabric: Fabric(Topology(), localHost: host), boundary: boundary))
+        repairTriggers = datapath.repairTriggers + [boundary.trigger]
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
         prober = PathProber(
@@ -153,11 +163,15 @@ package final class Agent: Sendable {
     /// Sends frames of a bridge out of a port that is bound here.
     func deliver(_ frames: [[UInt8]], by port: Tag) { announcer.tellFirst(.deliverAll(frames, port: port)) }
 
-    /// Closes ports of this host when it stops, because other hosts take over for them.
+    /// Removes the flows of ports of this host when it stops, because other hosts take over for them. The datapath keeps their
+    /// interfaces, and so keeps their frames from the host.
     package func close(_ ports: Set<PortPath>) {
-        control.withLock { control in
-            for number in ports.compactMap({ control.numbers[$0] }) { try? datapath.removePort(number) }
+        if ports.isEmpty { return }
+        let adopted = control.withLock { control in
+            control.withdrawn.formUnion(ports)
+            return publish(&control, changed: Set(ports.map(Tag.port)))
         }
+        for reply in adopted { _ = reply.take() }
     }
 
     /// The reason why a port that belongs on this host isn't bound; `nil` if it is.
@@ -191,9 +205,14 @@ package final class Agent: Sendable {
             control.topology = topology
             control.fabric = Fabric(topology, after: control.fabric, difference)
             tags.formUnion(followUplinks(&control))
+            let hasOtherHosts = !control.hasInherited || !difference.hosts.isEmpty
+            let hasOtherVitals = hasOtherHosts && surveyHost(&control)
+            if !control.hasInherited { inheritBoundary(&control) }
             beforePorts()
+            if hasOtherHosts { limitTunnelSources(&control) }
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
-            let bindings = control.hasInherited ? self.bindings(in: difference, control) : allBindings(control)
+            let bindings =
+                control.hasInherited && !hasOtherVitals ? self.bindings(in: difference, control) : allBindings(control)
             let (unbound, coming) = releaseBindings(&control, bindings, lost: [])
             tags.formUnion(unbound.map(Tag.port))
             applySettings(control.topology, difference)
@@ -209,7 +228,7 @@ package final class Agent: Sendable {
             let adopted = publish(&control, changed: tags)
             if !control.hasInherited {
                 control.hasInherited = true
-                inherit(control)
+                inherit(&control)
             }
             return adopted
         }
@@ -297,7 +316,9 @@ package final class Agent: Sendable {
     }
 
     /// Takes over the datapath of an earlier run, so that a restart interrupts no traffic. Removes ports that are no longer needed.
-    private func inherit(_ control: borrowing Control) {
+    private func inherit(_ control: inout Control) {
+        let bound = Set(control.numbers.keys.map(\.description))
+        control.boundary.unbind { !bound.contains($0) }
         let wanted = Set(control.numbers.values).union(control.tunnels.values)
         for port in (try? datapath.ports()) ?? [] where !wanted.contains(port.number) {
             try? datapath.removePort(port.number)
@@ -335,15 +356,19 @@ package final class Agent: Sendable {
             // The kernel has one port for each encapsulation, which all tunnel ends share.
             if !control.tunnels.values.contains(number) { try? datapath.removePort(number) }
         }
-        return control.tunnels != before
+        if control.tunnels == before { return false }
+        limitTunnelSources(&control)
+        return true
     }
 
     /// Gives the packet threads a new epoch. Each replies when it forwards by it.
     func publish(_ control: inout Control, changed: Set<Tag>) -> [Reply<Bool>] {
         let changed = changed.union(reconcileMeters(&control)).union(reconcileQueues(&control))
             .union(reconcileCollectors(&control))
+        var bound = control.numbers
+        for path in control.withdrawn { bound[path] = nil }
         let epoch = Epoch(
-            fabric: control.fabric, bound: control.numbers, tunnelPorts: control.tunnels,
+            fabric: control.fabric, bound: bound, tunnelPorts: control.tunnels,
             avoided: prober.avoided, meters: control.meters.mapValues(\.number), queues: control.queues,
             collectors: control.collectors.mapValues(\.number),
             replication: control.replication, recorder: recorder, machines: machines, peers: control.peers,

@@ -8,7 +8,8 @@ package enum Commands {
         ApplyCommand.self, DiffCommand.self, CheckCommand.self, GetCommand.self, DescribeCommand.self,
         DeleteCommand.self,
         BindCommand.self,
-        UnbindCommand.self, MigrateCommand.self, AttachCommand.self, DetachCommand.self, MemberCommand.self,
+        UnbindCommand.self, ReleaseCommand.self, MigrateCommand.self, AttachCommand.self, DetachCommand.self,
+        MemberCommand.self,
         ExportCommand.self, WatchCommand.self,
         TopologyCommand.self,
     ]

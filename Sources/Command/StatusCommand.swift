@@ -57,6 +57,10 @@ struct StatusCommand: ReportingCommand {
                 {
                     print("  " + line)
                 }
+                for closed in status.closed ?? [] {
+                    let remedy = "selvage release \(status.host) \(closed.interface)"
+                    print("  \(closed.interface) is closed to the host until: \(remedy)")
+                }
             }
         }
     }

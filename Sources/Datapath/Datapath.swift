@@ -26,8 +26,19 @@ public protocol Datapath: AnyObject, Sendable {
     /// Adds several ports, possibly in little more time than one. Results are in the order of the specifications.
     func addPorts(_ specifications: [PortSpecification]) -> [Result<PortNumber, any Error>]
 
-    /// Removes a port. Packets sent to it later are dropped.
+    /// Removes a port. Packets sent to it later are dropped. The host's stack gets the frames of its interface again, unless
+    /// ``HostBoundary`` has closed it.
     func removePort(_ port: PortNumber) throws
+
+    /// Whether the datapath keeps the frames of a port's interface from the host's own stack.
+    func isGuarded(_ port: PortNumber) -> Bool
+
+    /// Drops tunnel packets of all other outer sources, before the flow table; `nil`, as at first, accepts all. This doesn't cover
+    /// ``tunnelInterfaces``.
+    func setTunnelSources(_ sources: Set<IPv4Address>?)
+
+    /// Interfaces of the kernel that receive this datapath's tunnel packets. ``HostBoundary`` checks the sources there.
+    var tunnelInterfaces: [String] { get }
 
     /// All ports, ordered by number.
     func ports() throws -> [PortStatus]
@@ -267,6 +278,8 @@ public struct DatapathStatistics: Sendable, Equatable {
     public var overflows: UInt64 = 0
     /// Packets dropped because their checksum or segmentation record was invalid.
     public var malformed: UInt64 = 0
+    /// Tunnel packets dropped by ``Datapath/setTunnelSources(_:)``.
+    public var strangers: UInt64 = 0
     public var flows: UInt64 = 0
     /// Distinct masks.
     public var masks: UInt64 = 0

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import Store
+import Topology
 
 /// The parts of a node that requests for objects use.
 package protocol ReplicatedNode: Sendable {
     var replica: Replica { get }
     /// Waits until every node that the leader can reach has applied a revision, including its flows.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
+    /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.
+    func bindingProblems(_ bindings: [(port: String, place: HostInterface)]) async -> [Problem]
 }
 
 /// Progress of a revision on the cluster's nodes.

@@ -46,6 +46,8 @@ package struct NodeDirectory: Sendable {
     package var logFile: String { path + "/log.db" }
     package var stateFile: String { path + "/state.db" }
     package var standInSocket: String { path + "/stand-in.sock" }
+    package var interfacesFile: String { path + "/interfaces" }
+    package var translatedSourcesFile: String { path + "/translated-sources.json" }
 
     /// Key file of an authority. Only voters have it.
     package func authorityKeyFile(_ fingerprint: String) -> String { path + "/authority-\(fingerprint.prefix(16)).key" }

@@ -116,7 +116,7 @@ package struct RouteMonitor: Sendable {
     }
 
     /// A next hop of a route.
-    private struct Hop {
+    struct Hop {
         var gateway: IPAddress
         var interface: Int32 = 0
         private let family: AddressFamily

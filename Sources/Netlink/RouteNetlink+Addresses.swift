@@ -16,8 +16,11 @@ extension RouteNetlink {
     }
 
     /// The addresses of all links.
-    package func addresses() throws -> [Address] {
-        let names = Dictionary(try links().map { ($0.index, $0.name) }, uniquingKeysWith: { a, _ in a })
+    package func addresses() throws -> [Address] { try addresses(of: try links()) }
+
+    /// The addresses of these links.
+    package func addresses(of links: [Link]) throws -> [Address] {
+        let names = Dictionary(links.map { ($0.index, $0.name) }, uniquingKeysWith: { a, _ in a })
         var message = NetlinkMessage(type: 22, flags: 0)  // RTM_GETADDR
         message.append(ifaddrmsg(ifa_family: 0, ifa_prefixlen: 0, ifa_flags: 0, ifa_scope: 0, ifa_index: 0))
         return try socket.list(message, "list addresses") { Self.address($0, names) }

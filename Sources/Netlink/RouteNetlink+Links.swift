@@ -15,6 +15,8 @@ extension RouteNetlink {
         package var kind = ""
         /// Index of the link below this one; 0 if there is none in this namespace. For an end of a veth pair it is the other end.
         package var lower: Int32 = 0
+        /// Index of the bond, bridge or datapath that this link is a member of; 0 if there is none.
+        package var master: Int32 = 0
         /// For a VLAN interface: the tag of the frames that it takes from the link below.
         package var vlan: VLANTag?
 
@@ -40,6 +42,7 @@ extension RouteNetlink {
             case 3: link.name = value.text
             case 4: link.mtu = value.number() ?? 0
             case 5: link.lower = value.number() ?? 0  // IFLA_LINK
+            case 10: link.master = value.number() ?? 0  // IFLA_MASTER
             case 18: link.readKind(value)  // IFLA_LINKINFO
             case 20: link.alias = value.text
             case 37: isLowerElsewhere = true  // IFLA_LINK_NETNSID

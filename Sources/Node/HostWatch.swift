@@ -29,7 +29,7 @@ final class HostWatch: NodeService {
         _ = try NamedThread("sel-links") { [self] in
             while true {
                 let isReadable = waitReadable(
-                    any: [links.descriptor] + context.agent.datapath.repairTriggers,
+                    any: [links.descriptor] + context.agent.repairTriggers,
                     timeoutMilliseconds: Self.intervalMilliseconds)
                 if isReadable[0] { links.drain() }
                 guard look(linksChanged: isReadable[0]) else { return }
@@ -38,7 +38,7 @@ final class HostWatch: NodeService {
         }
     }
 
-    /// Ends the repairs. The datapath then gives up its interfaces, and they must not be bound again.
+    /// Ends the repairs. The interfaces then belong to a stand-in or to the next node.
     func stop() { isStopped.withLock { $0 = true } }
 
     /// Returns false after ``stop()``.

@@ -68,11 +68,13 @@ package final class Node: Sendable {
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
             exporter: exporter)
         let legs = LegService(context)
+        let boundary = try BoundaryService(context)
         responder = NodeResponder(
-            context: context, follower: follower, legs: legs, flowState: flowState, reports: reports)
+            context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState, reports: reports
+        )
         server = APIServer(responder, tls: try context.certificates.apiContext())
         services = [
-            follower, try HostWatch(context), PortLeaser(context), flowState, names,
+            follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
             try MonitorService(context, flowState), ServiceWatch(context, flowState), SegmentWatch(context), vxlan,
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
             Housekeeping(context, flowState, server), RemovalWatch(context),
@@ -95,6 +97,7 @@ package final class Node: Sendable {
     }
 
     /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, legs, and containers' interfaces.
+    /// All other interfaces are the host's again.
     package static func dismantle(_ directory: NodeDirectory) throws {
         StandIn(of: directory) { print($0) }.hold()?.release()
         let links = try RouteNetlink().links()
@@ -103,7 +106,9 @@ package final class Node: Sendable {
         // The guards of the userspace engine.
         try? LegService.nft("delete table netdev selvage")
         UnderlayDaemon.end(directory: directory.underlay) { print($0) }
-        _ = try KernelDatapath.removeRemains(of: NodeContext.datapathName)
+        _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
+        var boundary = try HostBoundary(file: directory.interfacesFile)
+        boundary.releaseAll()
     }
 
     /// Stops the node. Its flows go on forwarding.

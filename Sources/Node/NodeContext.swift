@@ -63,7 +63,8 @@ final class NodeContext: Sendable {
         let events = NodeEvents()
         self.events = events
         agent = try Agent(
-            host: identity.name, datapath: try Self.openDatapath(configuration, say), logRule: { rules.write($0) },
+            host: identity.name, datapath: try Self.openDatapath(configuration, say),
+            boundary: try HostBoundary(file: configuration.directory.interfacesFile), logRule: { rules.write($0) },
             forwardQuestion: { events.post(.nameAsked($0)) }, onPortsWanted: { events.post(.portsWanted) },
             onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
         replica.onStart { events.post(.clusterChanged) }
@@ -80,7 +81,7 @@ final class NodeContext: Sendable {
         standIn?.release()
         guard agent.datapath.kind == .userspace else { return }
         do {
-            if try KernelDatapath.removeRemains(of: Self.datapathName) {
+            if try KernelDatapath.removeRemains(of: KernelDatapath.standardName) {
                 say("removed the kernel datapath that an earlier run left")
             }
         } catch {
@@ -150,7 +151,7 @@ final class NodeContext: Sendable {
     {
         if configuration.datapath != .userspace {
             do {
-                return try KernelDatapath(name: datapathName)
+                return try KernelDatapath(name: KernelDatapath.standardName)
             } catch let error as SystemError {
                 if configuration.datapath == .kernel { throw error }
                 say("using the userspace datapath: \(error)")
@@ -160,9 +161,6 @@ final class NodeContext: Sendable {
             threads: configuration.threads, joinsSegments: configuration.joinsSegments,
             standIn: StandIn(of: configuration.directory, say: say))
     }
-
-    /// Name of the kernel datapath and its internal interface.
-    static let datapathName = "selvage"
 }
 
 extension StandIn {

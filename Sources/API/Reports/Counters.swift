@@ -11,9 +11,11 @@ package struct PacketCounts: Counts {
     package let threads: AgentTotals
     private let datapath: DatapathStatistics?
     private let state: StateTable
+    private let strangers: UInt64?
 
     package init(_ agent: Agent, _ datapath: DatapathStatistics?) {
         (threads, self.datapath, state) = (agent.counters(), datapath, agent.state)
+        strangers = datapath.map(agent.strangers)
     }
 
     private static let packets = Metric.by(
@@ -37,6 +39,9 @@ package struct PacketCounts: Counts {
         Counter("upcalls lost", { $0.datapath?.lost }, packets("lost")),
         Counter("upcall overflows", { $0.datapath?.overflows }, help: "Times that the queue of upcalls overflowed."),
         Counter("malformed", { $0.datapath?.malformed }, packets("malformed")),
+        Counter(
+            "tunnel packets of strangers", { $0.strangers },
+            Metric("selvage_tunnel_strangers_total", "Tunnel packets dropped because their source is no host.")),
         Counter("held for state", { $0.threads.held }, held("held")),
         Counter("known elsewhere", { $0.threads.released }, held("known elsewhere")),
         Counter(

@@ -20,8 +20,17 @@ package struct StatusAnswer: Codable, Sendable {
     package var processID: Int32
     package var uptimeSeconds: Double
     package var ports: [Binding]
+    /// Interfaces that were bound to a port, and stay closed to the host. Nodes before 0.4.0 have no such list.
+    package var closed: [ClosedInterface]?
     /// Current problems, for display.
     package var problems: [String]
+
+    /// An interface that is closed to its host.
+    package struct ClosedInterface: Codable, Sendable {
+        package var interface: String
+        /// The port that had it last, if that is known.
+        package var port: String?
+    }
 
     /// A virtual port that belongs on this host.
     package struct Binding: Codable, Sendable {
@@ -58,6 +67,10 @@ extension StatusAnswer {
         problems = warnings.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
         problems += [agent.tunnelProblem, agent.meterProblem, agent.queueProblem, agent.collectorProblem].compactMap(
             \.self)
+        closed = agent.closedInterfaces().sorted { $0.key < $1.key }.map {
+            ClosedInterface(interface: $0.key, port: $0.value.isEmpty ? nil : $0.value)
+        }
+        problems += agent.boundaryProblems
         problems += replica?.alarms ?? []
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes

@@ -31,7 +31,7 @@ public struct HostDamage: Sendable {
 /// A change by another program to the node's resources on its host, for the operator.
 public struct HostReport: Sendable, Equatable {
     /// The kind of resource that was changed.
-    public enum Kind: String, Sendable, CaseIterable { case datapath, ports, chains, queues }
+    public enum Kind: String, Sendable, CaseIterable { case datapath, ports, chains, queues, filters }
     public var kind: Kind
     public var text: String
 

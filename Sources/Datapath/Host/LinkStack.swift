@@ -4,13 +4,17 @@ import Netlink
 /// The host's links, and which are stacked on which. The interface of a port may also carry links that the host uses, such as VLANs.
 package struct LinkStack: Sendable {
     private let byName: [String: RouteNetlink.Link]
+    private let byIndex: [Int32: RouteNetlink.Link]
     private let upper: [Int32: [RouteNetlink.Link]]
+    private let members: [Int32: [RouteNetlink.Link]]
 
     /// Kinds of links that receive frames from the link below. Veth pairs and tunnels name another link too, but aren't stacked on it.
     private static let takers: Set<String> = ["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"]
 
     package init(_ links: [RouteNetlink.Link]) {
         byName = Dictionary(links.map { ($0.name, $0) }, uniquingKeysWith: { _, last in last })
+        byIndex = Dictionary(links.map { ($0.index, $0) }, uniquingKeysWith: { _, last in last })
+        members = Dictionary(grouping: links.filter { $0.master != 0 }, by: \.master)
         upper = Dictionary(grouping: links.filter { $0.lower != 0 && Self.takers.contains($0.kind) }, by: \.lower)
     }
 
@@ -18,6 +22,13 @@ package struct LinkStack: Sendable {
     static var current: LinkStack { LinkStack((try? RouteNetlink().links()) ?? []) }
 
     subscript(_ name: String) -> RouteNetlink.Link? { byName[name] }
+    subscript(_ index: Int32) -> RouteNetlink.Link? { byIndex[index] }
+
+    /// The links that a link gets its frames from: its members, or the link that it is stacked on.
+    func links(below link: RouteNetlink.Link) -> [RouteNetlink.Link] {
+        guard Self.takers.contains(link.kind) else { return members[link.index] ?? [] }
+        return byIndex[link.lower].map { [$0] } ?? []
+    }
 
     private func links(on name: String) -> [RouteNetlink.Link] {
         (byName[name].flatMap { upper[$0.index] } ?? []).sorted { $0.name < $1.name }
@@ -46,4 +57,6 @@ package struct LinkStack: Sendable {
 extension RouteNetlink.Link {
     /// `IFF_UP`.
     var isUp: Bool { flags & 1 != 0 }
+    /// Whether the link is of a kind that machines and containers have.
+    var mayLeadToMachine: Bool { kind == "veth" || kind == "tun" }
 }

@@ -38,12 +38,17 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         var loss: Loss?
         /// Interfaces that another program detached, until that is reported.
         var taken: [String] = []
+        /// Interfaces with chains that a userspace engine left. Each chain guards its interface until openvswitch has it.
+        var inheritedChains: Set<String> = []
     }
     struct Loss {
         /// Why the datapath couldn't be made again; `nil` if it was.
         var failure: String?
     }
     let state = Mutex(State())
+
+    /// Name of a node's datapath and its internal interface.
+    package static let standardName = "selvage"
 
     /// Whether the kernel has openvswitch in this network namespace.
     package static var isAvailable: Bool { (try? KernelControl()) != nil }
@@ -59,9 +64,8 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         // A CPU's upcalls go to one socket, so that packets of a flow keep their order.
         workers = try (0..<min(KernelDatapath.cpus, 8)).map { _ in try KernelWorker() }
         dispatchesByCPU = try KernelDatapath.open(name, control, workers)
-        // Remove chains that a userspace engine left: they drop frames before openvswitch sees them.
-        _ = chains.apply(
-            HostInventory([:]).repairs(.init(attached: [], chains: chains.chains()), LinkStack([])), authors: [])
+        let inherited = Set((chains.chains() ?? [:]).keys)
+        state.withLock { $0.inheritedChains = inherited }
     }
 
     private static let cpus = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_CONF))))
@@ -141,7 +145,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     private static let vxlanInterface = "sel-vxlan"
     private static let collectorPrefix = "sel-m-"
     /// Whether this engine makes interfaces of this name.
-    private static func isOwn(_ name: String) -> Bool {
+    static func isOwn(_ name: String) -> Bool {
         name == greInterface || name == vxlanInterface || name.hasPrefix(collectorPrefix)
     }
     /// Name of a collector's interface. It is the same in every run, so that a later run finds the interface.
@@ -157,8 +161,34 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     /// MTU of tunnel interfaces, bytes. It is no limit: flows handle packets that are too large for the underlay before they get here.
     private static let tunnelMTU = 65_000
 
-    /// Adds an interface of this namespace, or makes a tunnel interface and adds that.
     package func addPort(_ specification: PortSpecification) throws -> PortNumber {
+        try addPorts([specification])[0].get()
+    }
+
+    /// Adds the ports, then removes their inherited chains, which drop frames before openvswitch sees them.
+    package func addPorts(_ specifications: [PortSpecification]) -> [Result<PortNumber, any Error>] {
+        let results = specifications.map { specification in Result { try attach(specification) } }
+        state.withLock { state in
+            if state.inheritedChains.isEmpty { return }
+            var repairs = HostInventory.Repairs()
+            repairs.unwanted = state.ports.values.map(\.interface.name).filter(state.inheritedChains.contains)
+            state.inheritedChains.subtract(repairs.unwanted)
+            // The next repair removes chains that this leaves.
+            _ = chains.apply(repairs, authors: [])
+        }
+        return results
+    }
+
+    /// Always true: openvswitch takes all frames of its ports.
+    package func isGuarded(_ port: PortNumber) -> Bool { true }
+
+    /// Does nothing: all tunnel packets arrive by ``tunnelInterfaces``.
+    package func setTunnelSources(_ sources: Set<IPv4Address>?) {}
+
+    package var tunnelInterfaces: [String] { [Self.greInterface, Self.vxlanInterface].filter(interfaceExists) }
+
+    /// Adds an interface of this namespace, or makes a tunnel interface and adds that.
+    private func attach(_ specification: PortSpecification) throws -> PortNumber {
         try state.withLock { state in
             let interface: String
             switch specification {
@@ -185,10 +215,17 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
             if case .interface = specification {
             } else {
                 try route.setMTU(interface, KernelDatapath.tunnelMTU)
+                // If another program removes the datapath, the host's stack gets the interface's frames. These settings drop them.
+                setSysctl("net/ipv6/conf/\(interface)/disable_ipv6", "1")
+                setSysctl("net/ipv4/conf/\(interface)/rp_filter", "1")
             }
-            try route.setUp(interface)
             let sockets = dispatchesByCPU ? [workers[0].upcallSocket.portID] : workers.map(\.upcallSocket.portID)
             let number = try control.addPort(interface, upcall: sockets)
+            // Not earlier: until now the host's stack would get the interface's frames.
+            do { try route.setUp(interface) } catch {
+                try? control.removePort(number)
+                throw error
+            }
             let index = try route.index(of: interface)
             state.ports[number] = Port(
                 specification: specification,

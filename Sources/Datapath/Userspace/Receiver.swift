@@ -16,6 +16,10 @@ final class Receiver {
     private var nextQueued = 0
     private var queuedCount = 0
     private var joiner = SegmentJoiner()
+    /// The sources whose tunnel packets count.
+    var sources = SourceCheck(nil)
+    /// Tunnel packets of other sources.
+    private(set) var strangers: UInt64 = 0
 
     /// Bytes before a frame in a slot that may be overwritten once its virtio header is read: that header, and what `cl_ring_open`
     /// reserves.
@@ -177,6 +181,10 @@ final class Receiver {
         let offset = header + greLength
         guard length >= offset + 14 else { return }
         let source = UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 12, as: UInt32.self))
+        guard sources.admits(source) else {
+            strangers &+= 1
+            return
+        }
         joiner.add(
             TunneledFrame(
                 start: start + offset, count: length - offset, headroom: offset,
@@ -191,6 +199,10 @@ final class Receiver {
         let joined = Int(cl_gro_size_of(messages + index))
         let name = names + index * Receiver.nameSize
         let source = UInt32(bigEndian: name.loadUnaligned(fromByteOffset: 4, as: UInt32.self))
+        guard sources.admits(source) else {
+            strangers &+= joined > 0 ? UInt64((length + joined - 1) / joined) : 1
+            return
+        }
         var at = 0
         while at < length {
             let size = joined > 0 ? min(joined, length - at) : length

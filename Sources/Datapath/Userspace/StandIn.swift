@@ -49,9 +49,8 @@ package struct StandIn: Sendable {
     /// - Parameters:
     ///   - descriptors: those that stay open in the stand-in.
     ///   - forward: starts to forward there.
-    ///   - end: ends that. It is told whether the time ran out, so that no node follows.
-    /// - Returns: whether it runs.
-    func start(keeping descriptors: [Int32], forward: () throws -> Void, end: (_ isLast: Bool) -> Void) -> Bool {
+    ///   - end: ends that.
+    func start(keeping descriptors: [Int32], forward: () throws -> Void, end: () -> Void) {
         do {
             let listener = try UnixSocket.listen(at: socket)
             let opened = Descriptor(try SystemError.check(cl_watch_file(nodeFile), "watch \(nodeFile)"))
@@ -59,27 +58,27 @@ package struct StandIn: Sendable {
             // The kernel ends a stand-in that hangs.
             let process = cl_fork_keeping(kept, kept.count, "selvage-standin", UInt32(3 * Self.patience))
             if try SystemError.check(process, "start a process") == 0 {
-                if (try? forward()) != nil { end(!awaitNode(listener, opened)) }
+                if (try? forward()) != nil {
+                    awaitNode(listener, opened)
+                    end()
+                }
                 // Tell the node now: the exit closes the packet sockets first, and each takes a grace period of RCU.
                 close(listener.number)
                 _exit(0)
             }
             say("process \(process) forwards until a node starts again, for \(Self.patience) s at most")
-            return true
         } catch {
             say("warning: nothing forwards until a node starts again: \(error)")
-            return false
         }
     }
 
-    /// Waits until the next node wants the ports. Returns false if none started in time.
-    private func awaitNode(_ listener: Descriptor, _ opened: Descriptor) -> Bool {
+    /// Waits until the next node wants the ports, or until none has started in time.
+    private func awaitNode(_ listener: Descriptor, _ opened: Descriptor) {
         let isReady = waitReadable(any: [listener.number, opened.number], timeoutMilliseconds: Self.patience * 1000)
-        guard isReady[0] else { return isReady[1] }
+        guard isReady[0] else { return }
         // The connection takes the listener's place, so that it is closed with it.
         let connection = Descriptor(accept(listener.number, nil, nil))
         dup2(connection.number, listener.number)
         waitReadable(listener.number, timeoutMilliseconds: Self.patience * 1000)
-        return true
     }
 }

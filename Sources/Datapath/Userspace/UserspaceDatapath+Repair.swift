@@ -12,7 +12,7 @@ extension UserspaceDatapath {
         var damage = HostDamage()
         let authors = chains.authors()
         let (isRunning, ports) = state.withLock { (!$0.threads.isEmpty, $0.ports) }
-        // After `stop()`, the interfaces belong to the host again, or to a stand-in.
+        // After `stop()`, the interfaces belong to a stand-in or to the next node.
         guard isRunning else { return damage }
         damage.note(shaper.change())
         let inventory = HostInventory(ports.compactMapValues(\.interface))
@@ -38,7 +38,7 @@ extension UserspaceDatapath {
 
     /// Warning for a port whose interface couldn't be closed to the host's stack.
     static func warning(ofOpen reason: String) -> String {
-        "this host's own network stack receives its frames, too: \(reason)"
+        "nftables doesn't keep its frames from this host's own network stack: \(reason)"
     }
 }
 

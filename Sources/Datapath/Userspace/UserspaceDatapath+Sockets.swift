@@ -26,6 +26,14 @@ extension UserspaceDatapath {
         switch specification {
         case .interface(let name):
             let index = try SystemError.check(cl_interface_index(name), "find interface \(name)")
+            // Guests must not reach this host's own stack around the virtual network. They could use its services, or reach other
+            // tenants with forged tunnel packets.
+            let vlans = links.vlans(on: name)
+            interface = HostInventory.PortInterface(name, index: index, isGuarded: true, passing: vlans)
+            do { try IngressGuard().close(name, except: vlans) } catch {
+                interface?.passing = nil
+                warning = Self.warning(ofOpen: "\(error)")
+            }
             try SystemError.check(cl_interface_up(name), "bring interface \(name) up")
             record.descriptor = try SystemError.check(
                 cl_packet_socket(index, Int32(UserspaceLimits.socketBuffer)), "open a packet socket on \(name)")
@@ -43,14 +51,6 @@ extension UserspaceDatapath {
                 "make the receive ring of \(name)")
             record.ring = .allocate(capacity: 1)
             record.ring?.initialize(to: ring)
-            // Guests must not reach this host's own stack around the virtual network. They could use its services, or reach other
-            // tenants with forged tunnel packets.
-            let vlans = links.vlans(on: name)
-            interface = HostInventory.PortInterface(name, index: index, isGuarded: true, passing: vlans)
-            do { try IngressGuard().close(name, except: vlans) } catch {
-                interface?.passing = nil
-                warning = Self.warning(ofOpen: "\(error)")
-            }
         case .gre(let local):
             record.encapsulation = .gre
             record.local = local.bits

@@ -73,20 +73,17 @@ package final class UserspaceDatapath: Datapath {
         for thread in state.withLock({ exchange(&$0.threads, with: []) }) { thread.join() }
     }
 
-    /// Ends the threads, and leaves ports and flows to a ``StandIn``. Without one, returns the interfaces to the host.
+    /// Ends the threads, and leaves ports and flows to a ``StandIn``. The interfaces stay closed to the host, for the next node.
     package func stop() {
         endThreads()
         for worker in workers { worker.handler = nil }
         let ports = state.withLock { Array($0.ports.values) }
-        guard let standIn, ports.contains(where: { $0.interface != nil }) else { return giveBack(ports) }
+        guard let standIn, ports.contains(where: { $0.interface != nil }) else { return }
         let kept = ports.flatMap(\.descriptors) + workers.flatMap { [$0.epoll, $0.wakeup] }
-        let isRunning = standIn.start(keeping: kept.map(\.number), forward: startThreads) { isLast in
+        standIn.start(keeping: kept.map(\.number), forward: startThreads) {
             endThreads()
             for port in ports where port.interface == nil { for socket in port.descriptors { close(socket.number) } }
-            // Otherwise the interfaces stay closed to the host, for the next node.
-            if isLast { giveBack(ports) }
         }
-        if !isRunning { giveBack(ports) }
     }
 
     deinit { closing.finish() }
@@ -188,6 +185,16 @@ package final class UserspaceDatapath: Datapath {
         if case .interface = removed.specification { closing.add { _ = removed } }
     }
 
+    package func isGuarded(_ port: PortNumber) -> Bool { state.withLock { $0.ports[port]?.interface?.passing != nil } }
+
+    package func setTunnelSources(_ sources: Set<IPv4Address>?) {
+        let check = SourceCheck(sources)
+        for worker in workers { perform(on: worker) { $0.receiver.sources = check } }
+    }
+
+    /// Always empty: this engine reads tunnel packets from sockets.
+    package var tunnelInterfaces: [String] { [] }
+
     private func giveBack(_ ports: [Port]) { for port in ports { giveBack(port.specification) } }
 
     private func giveBack(_ specification: PortSpecification) {
@@ -281,6 +288,7 @@ package final class UserspaceDatapath: Datapath {
                 one.hits = worker.hits
                 one.misses = worker.misses
                 one.malformed = worker.malformed
+                one.strangers = worker.receiver.strangers
                 one.flows = UInt64(worker.table.count)
                 one.masks = UInt64(worker.table.subtableCount)
                 return one
@@ -288,6 +296,7 @@ package final class UserspaceDatapath: Datapath {
             sum.hits += one.hits
             sum.misses += one.misses
             sum.malformed += one.malformed
+            sum.strangers += one.strangers
             sum.flows += one.flows
             sum.masks = max(sum.masks, one.masks)
         }

@@ -72,7 +72,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     /// The last random number, for actions that sample packets.
     var randomState = UInt64.random(in: .min ... .max)
     var dirtyPorts: [UInt32] = []
-    private let receiver: Receiver
+    let receiver: Receiver
     var handler: (any UpcallHandler)?
     private var current: UnsafeMutablePointer<FrameInHand>?
     private var nestedUpcalls = 0

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
+import Agent
 import Consensus
 import Foundation
 import NIOCore
@@ -35,6 +36,10 @@ enum PeerMethod: UInt8 {
     case stateSecret = 12
     /// Whether the node has a secret for flow state: fingerprint -> 0 or 1. With an empty fingerprint, checks that the node answers.
     case hasStateSecret = 13
+    /// The interfaces that the host can't do without: empty -> JSON of reasons by interface.
+    case vitalInterfaces = 20
+    /// Give a closed interface back to the host: its name -> JSON of ``ReleaseOutcome``.
+    case release = 21
 }
 
 extension NodeResponder {
@@ -86,6 +91,9 @@ extension NodeResponder {
             else { throw StoreRefusal.refused("this node doesn't have that secret", "ask another node") }
             return secret
         case .hasStateSecret: return [flowState.keys[String(decoding: bytes, as: UTF8.self)] == nil ? 0 : 1]
+        case .vitalInterfaces: return Array(try JSONEncoder().encode(context.agent.vitalInterfaces))
+        case .release:
+            return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))
         case nil: throw StoreRefusal.refused("this version doesn't know request \(method)", "upgrade the node")
         }
     }

@@ -6,6 +6,7 @@ import Endpoints
 import Fields
 import Founding
 import Gossip
+import Linux
 import Runtimes
 import Store
 import Synchronization
@@ -17,6 +18,8 @@ struct NodeResponder: NodeInterface {
     let context: NodeContext
     let follower: Follower
     let legs: LegService
+    let boundary: BoundaryService
+    let vitalInterfaces = VitalInterfaceCache()
     let flowState: StateService
     let reports: any ReportSource
 
@@ -119,8 +122,11 @@ struct NodeResponder: NodeInterface {
     /// Waits until a revision is in force on all nodes that are up. A node reports that when its flows are updated.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer {
         var answer = WaitAnswer(revision: revision)
-        let known = await leaderKnowledge()
+        let deadline = ContinuousClock.now + .seconds(seconds)
+        let index = replica.state.applied.index
+        let began = monotonicNanoseconds()
         let leader = replica.agreement.leader
+        let known = await leaderKnowledge()
         await withTaskGroup(of: (String, Bool?).self) { group in
             for node in replica.state.nodes.values {
                 if node.id == replica.id {
@@ -133,11 +139,25 @@ struct NodeResponder: NodeInterface {
                     continue
                 }
                 group.addTask { [self] in
-                    var out = ByteWriter()
-                    out.number(revision)
-                    out.number(UInt32(seconds * 1000))
-                    let bytes = try? await context.ask(node.id, .await, out.bytes, seconds: Int64(seconds) + 1)
-                    return (node.name, bytes.map { $0 == [1] })
+                    var isApplied = await ask(node.id, toApply: revision, seconds: seconds)
+                    // An answer may get out of a host that receives nothing from then on. So ask again, when the change is in
+                    // force at both ends.
+                    if isApplied == true, await follower.wait(for: revision, seconds: seconds) {
+                        isApplied = await ask(node.id, toApply: revision, seconds: 1)
+                    }
+                    if let isApplied { return (node.name, isApplied) }
+                    // A node that has stored a change of the last two seconds was running when it was made.
+                    let isNew = boundary.topologyChanged.load(ordering: .relaxed) + 2_000_000_000 > began
+                    guard isNew else { return (node.name, nil) }
+                    if node.id != leader {
+                        let match = await (leaderKnowledge() ?? known)?[node.id.description]?.match
+                        guard let match, match >= index else { return (node.name, nil) }
+                    }
+                    // The change itself may have cut the node off. It counts as lagging unless it returns in time.
+                    while ContinuousClock.now < deadline, await Beat.next(.milliseconds(250)) {
+                        if await ask(node.id, toApply: revision, seconds: 1) == true { return (node.name, true) }
+                    }
+                    return (node.name, false)
                 }
             }
             for await (name, isApplied) in group {
@@ -152,6 +172,14 @@ struct NodeResponder: NodeInterface {
         answer.lagging.sort()
         answer.unreachable.sort()
         return answer
+    }
+
+    /// Whether a node has applied a revision within some time; `nil` if it doesn't answer.
+    private func ask(_ node: NodeID, toApply revision: UInt64, seconds: Double) async -> Bool? {
+        var out = ByteWriter()
+        out.number(revision)
+        out.number(UInt32(seconds * 1000))
+        return (try? await context.ask(node, .await, out.bytes, seconds: Int64(seconds) + 1)).map { $0 == [1] }
     }
 
     func find(_ name: String) throws -> NodeRecord {

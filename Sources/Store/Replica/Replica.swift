@@ -261,7 +261,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     /// The latest start number of each node that has connected.
     package var starts: [NodeID: UInt64] { transport.starts.withLock { $0 } }
 
-    /// Calls `body` when a node connects with a new start number. `body` must not block.
+    /// The source address of each node's latest authenticated connection.
+    package var sources: [NodeID: String] { transport.sources.withLock { $0 } }
+
+    /// Calls `body` when a node connects with a new start number, or from a new address. `body` must not block.
     package func onStart(_ body: @escaping @Sendable () -> Void) {
         loop.execute { [self] in transport.onStart = body }
     }

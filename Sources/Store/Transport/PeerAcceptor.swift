@@ -9,7 +9,7 @@ final class InboundPeer: ChannelInboundHandler {
 
     private unowned let transport: PeerTransport
     private let decoder: FrameDecoder
-    private let source: String
+    let source: String
     private var identity: PeerIdentity?
     private(set) var validity: CertificateValidity?
     private var isKnown = false

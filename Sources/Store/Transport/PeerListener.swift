@@ -134,6 +134,8 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             old.supersede()
         }
         transport.heard(hello)
+        let isNews = transport.sources.withLock { $0.updateValue(peer.source, forKey: hello.from) != peer.source }
+        if isNews { transport.onStart?() }
     }
 
     func refused(source: String, node: NodeID?, _ reason: String) {
@@ -159,6 +161,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     /// Closes the connections of a node that was removed.
     func forget(_ id: NodeID) {
         latestStarts[id] = nil
+        transport.sources.withLock { $0[id] = nil }
         for peer in inbound.values where peer.hello?.from == id { peer.close() }
     }
 

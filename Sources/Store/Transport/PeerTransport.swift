@@ -48,6 +48,8 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     private(set) lazy var listener = PeerListener(self)
     /// The latest start number of each node that has connected, for other threads.
     let starts = Mutex<[NodeID: UInt64]>([:])
+    /// The source address of each node's latest authenticated connection, for other threads.
+    let sources = Mutex<[NodeID: String]>([:])
     var onStart: (@Sendable () -> Void)?
     private var random = SystemRandomNumberGenerator()
     /// Starts at a random number, so that an answer to an earlier run isn't taken for one to this run.

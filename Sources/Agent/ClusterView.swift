@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+/// Facts about the cluster's nodes that the topology doesn't have, and that the host's boundary depends on.
+package struct ClusterView: Sendable, Equatable {
+    /// This node's addresses for other nodes.
+    package var own: Set<IPAddress> = []
+    /// Addresses of the other nodes, and of the routers of a routed underlay.
+    package var peers: Set<IPAddress> = []
+    /// Hosts whose node was removed from the cluster.
+    package var removed: Set<String> = []
+    /// The address that the packets of a host behind NAT arrive from, by host.
+    package var translated: [String: IPv4Address] = [:]
+    /// Whether ``translated`` is still unknown, during a node's first seconds after an upgrade. All sources count meanwhile.
+    package var isLearning = false
+
+    package init() {}
+
+    /// The sources whose tunnel packets count at `host`; `nil` if all do.
+    package func tunnelSources(at host: String, in topology: Topology) -> Set<IPv4Address>? {
+        if isLearning { return nil }
+        var sources: Set<IPv4Address> = []
+        for other in topology.hosts.values
+        where other.name != host && !removed.contains(other.name) && !other.tunnelAddresses.isEmpty {
+            sources.formUnion(other.tunnelAddresses.values.compactMap(\.v4))
+            if let address = translated[other.name] { sources.insert(address) }
+        }
+        return sources
+    }
+
+    /// The addresses that `host` must keep, and those that it must reach.
+    func lifelines(of host: String, in topology: Topology) -> (own: Set<IPAddress>, peers: Set<IPAddress>) {
+        let others = topology.hosts.values.filter { $0.name != host }.flatMap(\.tunnelAddresses.values)
+        return (own.union((topology.hosts[host]?.tunnelAddresses ?? [:]).values), peers.union(others))
+    }
+}

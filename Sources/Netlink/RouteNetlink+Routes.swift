@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+import CNetlink
+import Glibc
+import Wire
+
+extension RouteNetlink {
+    /// The links by which a route leaves the host.
+    package struct Egress: Sendable, Equatable {
+        package var family: AddressFamily
+        /// The program that added the route (`RTPROT_*`).
+        package var origin: UInt8
+        /// Indexes of the links of all next hops.
+        package var links: [Int32]
+
+        package init(family: AddressFamily, origin: UInt8, links: [Int32]) {
+            self.family = family
+            self.origin = origin
+            self.links = links
+        }
+
+        /// Whether a station on the link can have caused the route, by router advertisements or DHCP.
+        package var isAutoconfigured: Bool {
+            // RTPROT_RA, RTPROT_DHCP; and RTPROT_KERNEL, which an advertised prefix has.
+            origin == 9 || origin == 16 || origin == 2 && family == .ipv6
+        }
+    }
+
+    fileprivate static let newRoute: UInt16 = 24
+    fileprivate static let deleteRoute: UInt16 = 25
+    private static let getRoute: UInt16 = 26
+    private static let mainTable: UInt8 = 254
+
+    /// The default routes of the main table, of both families. This reads all routes of the host.
+    package func defaultRoutes() throws -> [Egress] {
+        try socket.list(routeRequest(family: 0), "list routes") { reader in
+            guard let header = Self.routeHeader(reader), header.rtm_dst_len == 0, header.rtm_table == Self.mainTable
+            else { return nil }
+            return Self.egress(reader)
+        }
+    }
+
+    /// The route that the host uses for a destination; `nil` if it has none, or if the address is its own.
+    package func route(to destination: IPAddress) -> Egress? {
+        // RTM_F_FIB_MATCH asks for the whole route, and not for one next hop of it.
+        var request = routeRequest(
+            family: destination.family == .ipv4 ? AF_INET : AF_INET6, length: destination.family.width, flags: 0x2000)
+        request.attribute(1, bytes: destination.bytes)  // RTA_DST
+        var found: Egress?
+        try? socket.request(&request, "find the route to \(destination)") { found = Self.egress($0) }
+        return found
+    }
+
+    private func routeRequest(family: Int32, length: Int = 0, flags: UInt32 = 0) -> NetlinkMessage {
+        var message = NetlinkMessage(type: Self.getRoute)
+        message.append(
+            rtmsg(
+                rtm_family: UInt8(family), rtm_dst_len: UInt8(length), rtm_src_len: 0, rtm_tos: 0, rtm_table: 0,
+                rtm_protocol: 0, rtm_scope: 0, rtm_type: 0, rtm_flags: flags))
+        return message
+    }
+
+    fileprivate static func routeHeader(_ reader: NetlinkReader) -> rtmsg? {
+        reader.payload.count >= MemoryLayout<rtmsg>.size ? reader.payload.loadUnaligned(as: rtmsg.self) : nil
+    }
+
+    /// `nil` unless the message has a unicast route.
+    private static func egress(_ reader: NetlinkReader) -> Egress? {
+        guard let header = routeHeader(reader), header.rtm_type == 1,
+            [AF_INET, AF_INET6].contains(Int32(header.rtm_family))
+        else { return nil }
+        let family: AddressFamily = Int32(header.rtm_family) == AF_INET ? .ipv4 : .ipv6
+        var egress = Egress(family: family, origin: header.rtm_protocol, links: [])
+        reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
+            if type == 4, let index = value.number(Int32.self) { egress.links.append(index) }  // RTA_OIF
+            if type == 9 { egress.links += RouteMonitor.Hop.list(value, family).map(\.interface) }  // RTA_MULTIPATH
+        }
+        return egress
+    }
+}
+
+/// Detects changes that may concern default routes, in the network namespace where it was opened.
+package struct DefaultRouteMonitor: Sendable {
+    private let socket: NetlinkSocket
+    private static let deleteAddress: UInt16 = 21
+
+    package init() throws {
+        socket = try NetlinkSocket(protocol: 0)
+        try socket.join(group: 5)  // RTNLGRP_IPV4_IFADDR
+        try socket.join(group: 7)  // RTNLGRP_IPV4_ROUTE
+        try socket.join(group: 11)  // RTNLGRP_IPV6_ROUTE
+    }
+
+    /// Whether default routes may have changed since the last call. IPv4 routes end with an address without a notification of
+    /// their own. They also end when their link goes down, which callers have to check.
+    package func hasChanged() -> Bool {
+        var hasChanged = false
+        let isWhole = try? socket.drain { reader in
+            let isRoute = reader.type == RouteNetlink.newRoute || reader.type == RouteNetlink.deleteRoute
+            let isDefault = isRoute && RouteNetlink.routeHeader(reader)?.rtm_dst_len == 0
+            hasChanged = hasChanged || isDefault || reader.type == Self.deleteAddress
+        }
+        return hasChanged || isWhole != true
+    }
+}
