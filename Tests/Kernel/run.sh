@@ -35,6 +35,7 @@ DATAPATH=kernel run bash ../Lab/connections.sh "$SELVAGE"
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh
 run bash others.sh
+DATAPATH=kernel STEPS=$([ -z "$depth" ] && echo 11 || echo 44) run bash ../Lab/boundary.sh "$SELVAGE"
 run bash offloads.sh userspace
 export DATAPATH=kernel
 if [ -n "$depth" ]; then

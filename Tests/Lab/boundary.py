@@ -11,7 +11,20 @@ import subprocess
 import sys
 
 import hosts
-from hosts import HOST_END, IPV4, apply, drain, ethernet, eventually, ipv4, mac, port, run, selvage, wrapped
+from hosts import (
+    HOST_END,
+    IPV4,
+    apply,
+    drain,
+    ethernet,
+    eventually,
+    ipv4,
+    mac,
+    port,
+    run,
+    selvage,
+    wrapped,
+)
 
 OLD = os.environ.get("FROM")
 HOSTS = ["h1", "h2", "h3"]

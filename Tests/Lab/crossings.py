@@ -17,7 +17,22 @@ import threading
 import time
 
 import hosts
-from hosts import ARP, ENGINE, HOST_END, IPV4, IPV6, drain, ethernet, ipv4, mac, octets, port, run, selvage, udp, wrapped
+from hosts import (
+    ARP,
+    ENGINE,
+    HOST_END,
+    IPV4,
+    IPV6,
+    drain,
+    ethernet,
+    ipv4,
+    mac,
+    octets,
+    port,
+    selvage,
+    udp,
+    wrapped,
+)
 
 SEED = int(os.environ.get("SELVAGE_SEED") or random.randrange(1 << 32))
 STEPS = int(os.environ.get("STEPS", "12"))

@@ -91,7 +91,9 @@ eventually 5 reached || fail "a machine whose interface was replaced is cut off"
 echo "a replaced interface is bound"
 
 # The card is no port's any more. Its chain comes back with rules that somebody saved, and is there when a node starts.
-quietly "$selvage" delete port acme/web/lan --lab $lab || fail "delete port"
+quietly "$selvage" delete port acme/web/lan --wait --lab $lab || fail "delete port"
+host_hears && fail "the card is open before it is released"
+quietly "$selvage" release h1 card0 --lab $lab || fail "release"
 eventually 5 closed "$tap" || fail "the card is not given back"
 for address in 10.9.0.1 fd00:9::1; do
     eventually 5 host_reached $address || fail "the host is deaf on a card that is its own again"

@@ -79,6 +79,7 @@ quiet_labs() {
     quiet script "groups that machines join" multicast.sh
     quiet script "firewalls in line" services.sh
     quiet script "other programs on the same host" others.sh
+    quiet script "the boundary of hosts" boundary.sh STEPS="$([ -z "$depth" ] && echo 22 || echo 300)"
     quiet script "a node that is stopped while its flows go on" standin.sh
     quiet script "copies for analyzers" mirrors.sh
     quiet script "records of flows" records.sh
