@@ -18,8 +18,8 @@ struct ClusterEndpoints {
         return (own + CredentialEndpoints(node: node).all).map(confirmingCaller)
     }
 
-    /// Makes an operator's change check its caller against the leader's state. Otherwise a node that lags would let a withdrawn
-    /// credential make a new one.
+    /// Makes an operator's change check its caller against the leader's state. Otherwise a node that lags would let a
+    /// withdrawn credential make a new one.
     private func confirmingCaller(_ endpoint: Endpoint) -> Endpoint {
         guard endpoint.access == .operator, endpoint.method != .get else { return endpoint }
         var confirming = endpoint

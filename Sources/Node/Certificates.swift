@@ -9,8 +9,8 @@ import Store
 import Synchronization
 import TLS
 
-/// The node's certificate, the trusted authorities and, on voters, the authorities' keys. Certificates renew automatically. A
-/// connection stays open until the certificate that it began with ends.
+/// The node's certificate, the trusted authorities and, on voters, the authorities' keys. Certificates renew
+/// automatically. A connection stays open until the certificate that it began with ends.
 ///
 /// Voters fetch the authorities' keys from each other and keep them in files. The log never contains them, and learners never get
 /// them, so a compromised learner can't issue certificates. A removed voter can, until `selvage cluster certs --rotate` has replaced

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Store
 
-/// Keeps an alarm raised while a secret that a removed node knew is still in use. The alarms follow from the cluster's state,
-/// so all nodes have them, after a restart too.
+/// Keeps an alarm raised while a secret that a removed node knew is still in use. The alarms follow from the cluster's
+/// state, so all nodes have them, after a restart too.
 final class RemovalWatch: NodeService {
     private let context: NodeContext
     private let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))

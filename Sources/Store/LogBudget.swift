@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Limits the log lines that clients and strangers can cause. Each source has a share, so that one can't hide the others.
+/// Limits the log lines that clients and strangers can cause. Each source has a share, so that one can't hide the
+/// others.
 package struct LogBudget: Sendable {
     /// Lines in one minute, for one source and for all.
     package static let linesPerSource = 20

@@ -7,22 +7,23 @@ import Wire
 extension SnapshotFile {
     /// The id of the token that holds the real snapshot. Real tokens have hexadecimal ids.
     private static let wrapperToken = "snapshot"
-    /// The name of a wrapper's cluster. It is too long for a certificate, so old commands refuse to restore a wrapper, and
-    /// print it.
+    /// The name of a wrapper's cluster. It is too long for a certificate, so old commands refuse to restore a wrapper.
+    /// Their `inspect` prints it.
     private static let wrapperName =
         "(this snapshot needs Selvage 0.4.0 or later: inspect or restore it with a newer command)"
+    /// An old `restore --cluster NAME` gets past the name, and adds a million to this index. No entry can follow the
+    /// result, so its node fails to start, instead of leading an empty cluster.
+    private static let wrapperIndex = UInt64.max - 1_000_000
 
     /// Encodes a state so that the commands of all versions save it.
     ///
-    /// The commands of 0.2.0 and 0.3.0 decode every row before they save a file. So a state that they can't read is wrapped:
-    /// it becomes a byte string in a small snapshot of the first format. Older states stay plain, because the previous
-    /// version must be able to restore them.
+    /// The commands of 0.2.0 and 0.3.0 decode every row before they save a file. So a state that they can't read is
+    /// wrapped: it becomes a byte string in a small snapshot of the first format. Older states stay plain, because the
+    /// previous version must be able to restore them.
     package static func backup(of state: ClusterState) -> [UInt8] {
         guard state.format >= Transaction.callerFormat else { return encode(state) }
         var wrapper = ClusterState()
-        // An old `restore --cluster NAME` gets past the name. No term follows this one, so that node never leads an
-        // empty cluster.
-        wrapper.applied = LogPosition(term: .max, index: state.applied.index)
+        wrapper.applied = LogPosition(term: 1, index: wrapperIndex)
         wrapper.cluster = ClusterRecord(id: state.cluster?.id ?? "", name: wrapperName)
         wrapper.topology.revision = state.topology.revision
         wrapper.tokens[wrapperToken] = JoinToken(id: wrapperToken, secretHash: encode(state), expires: 0, role: nil)
@@ -44,8 +45,8 @@ extension SnapshotFile {
         package var rows: Int?
     }
 
-    /// Checks that a snapshot of any version is complete and undamaged. It doesn't decode the rows, which may be newer than
-    /// this program.
+    /// Checks that a snapshot of any version is complete and undamaged. It doesn't decode the rows, which may be newer
+    /// than this program.
     package static func check(_ bytes: [UInt8]) throws(StoreError) -> Outline {
         var outline = Outline(size: bytes.count)
         if let outer = try? decodeRows(bytes), let wrapped = wrappedFile(in: outer.state) {

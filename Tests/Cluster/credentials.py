@@ -417,6 +417,13 @@ def old_command_saves(c, command):
     assert f"revision {status['revision']}," in old.run("cluster", "snapshot", "save", file, "--socket", c.socket("n1"))
     equal(json.loads(c.run("cluster", "snapshot", "inspect", file, "--json"))["nodes"], "n1, n2, n3")
     fails(lambda: old.run("cluster", "snapshot", "restore", file, *old.place("r0")))
+    # With a name, it can't be kept from writing the files of an empty cluster. That must not run.
+    old.run("cluster", "snapshot", "restore", file, "--cluster", "named", *old.place("r2"))
+    old.start("r2", wait=False)
+    try:
+        wait_for(lambda: old.processes["r2"].poll(), 30, "the end of the empty cluster's node")
+    finally:
+        old.stop()
     old.binary = c.binary
     old.run("cluster", "snapshot", "restore", file, *old.place("r1"))
     try:

@@ -36,8 +36,8 @@ extension Replica {
         return transaction
     }
 
-    /// Whether another node may propose a command. Only voters may change members, keys and certificates, so that other
-    /// compromised hosts can't take over the cluster. A removed node stays connected for a moment, and may change nothing.
+    /// Whether another node may propose a command. Only voters may change members, keys and certificates.
+    /// A removed node stays connected for a moment, and may change nothing.
     static func mayPropose(_ transaction: Transaction, by node: NodeID, _ state: borrowing ClusterState) -> Bool {
         guard state.removed[node] == nil else { return false }
         if state.nodes[node]?.role == .voter { return true }
@@ -47,8 +47,8 @@ extension Replica {
         return true
     }
 
-    /// The command as a leader may log it; `nil` if it may not. Its own state is the latest, so it decides what the node
-    /// that proposed the command checked before.
+    /// The command as a leader may log it; `nil` if it may not. Its own state is the latest, so it decides what the
+    /// node that proposed the command checked before.
     func loggable(_ bytes: [UInt8]) -> [UInt8]? {
         if Transaction.format(of: bytes) <= format { return bytes }
         return Replica.loggable(bytes, stateApplier.state)

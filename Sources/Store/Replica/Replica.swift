@@ -283,8 +283,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         loop.execute { [self] in transport.credentials = credentials }
     }
 
-    /// Closes the connections to nodes whose certificates have expired, or whose authority is no longer trusted. Nodes that
-    /// have renewed their certificates connect again.
+    /// Closes the connections to nodes whose certificates have expired, or whose authority is no longer trusted. Nodes
+    /// that have renewed their certificates connect again.
     package func closeOutdatedConnections() {
         loop.execute { [self] in transport.closeOutdated(now: wallSeconds()) }
     }

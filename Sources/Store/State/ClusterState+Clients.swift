@@ -3,9 +3,11 @@ import Topology
 
 /// Operations on the records of clients' certificates.
 extension ClusterState {
-    /// Records up to which certificates are issued. Revocations may add as many again, so a full table doesn't prevent them.
+    /// Records up to which certificates are issued. Revocations may add as many again, so a full table doesn't prevent
+    /// them.
     package static let clientLimit = 10_000
-    /// Time for which a record outlasts its certificate, in seconds. A node whose clock is behind still needs a revocation.
+    /// Time for which a record outlasts its certificate, in seconds. A node whose clock is behind still needs a
+    /// revocation.
     static let clientRecordMargin: Int64 = 86_400
 
     mutating func addClient(_ client: ClientRecord, _ time: Int64, _ change: inout Change) -> Outcome? {

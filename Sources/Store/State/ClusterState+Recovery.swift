@@ -5,8 +5,8 @@ import Topology
 
 extension ClusterState {
     /// Converts this state into that of a new cluster with a single node. The topology and API keys stay. The other nodes,
-    /// and all tokens, authorities, flow state keys and leases are dropped. So are the records of clients' certificates,
-    /// which end with their authority.
+    /// and all tokens, authorities, flow state keys and leases are dropped. So are the records of clients'
+    /// certificates, which end with their authority.
     ///
     /// - Parameters:
     ///   - host: the node's host with its current addresses.

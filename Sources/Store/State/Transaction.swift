@@ -231,8 +231,8 @@ extension Transaction.Operation {
         return state.nodes[record.id]?.name != record.name
     }
 
-    /// Whether only voters may propose it. A learner may change the topology, its own record and its own leases. So a
-    /// compromised learner can neither issue certificates nor change the members.
+    /// Whether only voters may propose it. A learner may change the topology, its own record and its own leases. So its
+    /// proposals can neither issue certificates nor change the members.
     func needsVote(of node: NodeID) -> Bool {
         switch self {
         case .put, .delete: false

@@ -28,8 +28,8 @@ package struct PeerIdentity: Sendable, Equatable {
     }
 }
 
-/// The facts of a verified certificate that decide how long it counts. A connection keeps them, because the handshake checks
-/// a certificate only once.
+/// The facts of a verified certificate that decide how long it counts. A connection keeps them, because the handshake
+/// checks a certificate only once.
 package struct CertificateValidity: Sendable, Equatable {
     /// Hexadecimal.
     package var serial: String

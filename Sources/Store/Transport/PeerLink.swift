@@ -185,7 +185,8 @@ final class PeerLink {
         }
     }
 
-    /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to send.
+    /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to
+    /// send.
     func closeOutdated(now: Int64) {
         for index in lanes.indices where lanes[index].isReady {
             guard let validity = lanes[index].validity, !transport.credentials.accepts(validity, now: now) else {
