@@ -53,7 +53,7 @@ extension Call {
         guard caller.tenant != nil,
             let change = isLeg
                 ? "the host's attachment"
-                : object == nil ? topology[key]?.enforcedField : object?.reservedChange(from: topology[key])
+                : object == nil ? topology[key]?.reservedDeletion : object?.reservedChange(from: topology[key])
         else { return }
         throw .init(
             403, "forbidden", "Permission denied",

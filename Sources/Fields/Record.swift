@@ -11,8 +11,6 @@ package protocol Record: Sendable, Equatable {
     static var spelling: Spelling { get }
     /// Words that tell the record from others of its list in messages, if it has no `id`.
     var caption: String? { get }
-    /// A quick test. If true, all fields that are ``RecordField/rare`` have their defaults, and aren't written.
-    var isPlain: Bool { get }
     /// Combines fields that depend on each other, after all were read from `given` without a mistake.
     /// Read values of `given` by their forms: the text may have another spelling.
     mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake)
@@ -21,7 +19,6 @@ package protocol Record: Sendable, Equatable {
 extension Record {
     package static var spelling: Spelling { Spelling() }
     package var caption: String? { nil }
-    package var isPlain: Bool { false }
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {}
 
     /// Reads the fields that a value has. Returns `false` after reporting mistakes.
@@ -66,11 +63,11 @@ extension Record {
 
     /// The record as manifests or the API have it.
     package func value(_ style: Style, _ spelling: Spelling = Self.spelling, fields: [Field] = Self.fields) -> Value {
-        let (dialect, isPlain) = (style.dialect, isPlain)
+        let dialect = style.dialect
         var members: [Value.Member] = []
         members.reserveCapacity(10)
         return fields.withUnsafeBufferPointer { fields in
-            for index in 0..<fields.count where !(isPlain && fields[index].isRare) {
+            for index in 0..<fields.count {
                 let field = fields[index]
                 guard field.key.exists(in: dialect), field.isWritten(self, dialect) else { continue }
                 let value = field.write(self, style)

@@ -9,16 +9,14 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     /// A line of a plan: a label, and a value in words.
     package typealias Line = (label: String, text: String)
 
-    @exclusivity(unchecked) package private(set) var key: Key
-    /// Whether the field has its default in every record that ``Record/isPlain``.
-    @exclusivity(unchecked) package private(set) var isRare = false
+    package private(set) var key: Key
     /// Whether the value differs from the default.
-    @exclusivity(unchecked) package private(set) var isSet: (Root) -> Bool
-    @exclusivity(unchecked) package private(set) var write: (Root, Style) -> Value
+    package let isSet: (Root) -> Bool
+    package private(set) var write: (Root, Style) -> Value
     /// The field in plans: `diff` shows the lines that differ.
     package private(set) var lines: (Root) -> [Line]
     /// `nil`: the field is written if it is set.
-    @exclusivity(unchecked) private var writing: ((Root, Dialect) -> Bool)?
+    private var writing: ((Root, Dialect) -> Bool)?
     package private(set) var applies: (Root) -> Bool = { _ in true }
     private(set) var isSummarized = true
     /// The items of a long list in words, if plans show them one by one.
@@ -32,18 +30,11 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package convenience init<T: Equatable>(
         _ name: String, _ path: WritableKeyPath<Root, T>, _ form: Form<T>, _ help: String
     ) {
-        // Reading by a key path copies the whole record.
-        let offset = MemoryLayout<Root>.offset(of: path)
-        func get(_ root: Root) -> T {
-            guard let offset else { return root[keyPath: path] }
-            return withUnsafePointer(to: root) {
-                (UnsafeRawPointer($0) + offset).assumingMemoryBound(to: T.self).pointee
-            }
-        }
-        self.init(name, form, help, get: get, set: { $0[keyPath: path] = $1 })
+        self.init(name, form, help, get: { $0[keyPath: path] }, set: { $0[keyPath: path] = $1 })
     }
 
-    /// A field without a property of its own. Without `set`, reading only checks the value: ``Record/finish(_:_:)`` may use it.
+    /// A field that closures access: it has no property, or a computed one, whose key path would be interpreted on each use.
+    /// Without `set`, reading only checks the value: ``Record/finish(_:_:)`` may use it.
     package init<T: Equatable>(
         _ name: String, _ form: Form<T>, _ help: String, get: @escaping (Root) -> T,
         set: @escaping (inout Root, T) -> Void = { _, _ in }
@@ -130,12 +121,6 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func excludes(_ others: String...) -> Self { with { $0.excluded = others } }
     /// Manifests have the key only in some records.
     package func only(if applies: @escaping (Root) -> Bool) -> Self { with { $0.applies = applies } }
-    /// A quick test for records in which the field has its default. It only saves time.
-    package func unset(if isUnset: @escaping (Root) -> Bool) -> Self {
-        with { $0.isSet = { [isSet] in isUnset($0) ? false : isSet($0) } }
-    }
-    /// See ``isRare``. It only saves time.
-    package var rare: Self { with { $0.isRare = true }.unset { $0.isPlain } }
     /// See ``Key/keepsItems``.
     package func keepingItems() -> Self { with { $0.key.keepsItems = true } }
     /// Callers who may not see secrets get the placeholder.

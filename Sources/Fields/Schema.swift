@@ -99,6 +99,10 @@ package indirect enum Schema: Sendable {
                 return element.problem(list[index], at: "\(place)[\(index)]")
             }
             return nil
+        case (.map(.array(.string)), .object(let members)):
+            // Answers have lists of texts there. Requests may have what a manifest would: single values, numbers and flags.
+            let wrong = members.first { $0.value.isNull || $0.value.items.contains { $0.text == nil || $0.isArray } }
+            return wrong.map { "\(place.isEmpty ? "" : place + ".")\($0.key) is not a value or a list of values" }
         case (.map(let kind), .object(let members)):
             for (name, item) in members.map({ ($0.key, $0.value) }) {
                 if let found = kind.problem(item, at: place.isEmpty ? name : "\(place).\(name)") { return found }

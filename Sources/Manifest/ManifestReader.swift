@@ -10,7 +10,7 @@ package struct ManifestReader {
     var others: Set<ObjectKey> = []
     private var tenants: Set<String> = []
     private var running = RunningState()
-    private var surroundings = Surroundings(of: [], in: nil, author: nil)
+    private var surroundings = Surroundings(of: [], in: nil)
     /// The cluster's topology, if the manifest's tenants lose the objects that it doesn't have.
     private var endangered = Topology()
     /// Devices with their values. Their links are made when all devices are known.
@@ -30,16 +30,17 @@ package struct ManifestReader {
         _ text: String, file: String, known: Topology = Topology(), includesLab: Bool = true, isBounded: Bool = true,
         deletes: Bool = false, author: String? = nil, assumesCluster: Bool = false
     ) throws(ManifestError) -> Manifest {
+        let known = author.map(known.view) ?? known
         var reader = ManifestReader()
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
         let root = try YAMLReader.parse(text, file: file, isBounded: isBounded)
         // A lab has only the tenants of its manifest.
         let cluster = includesLab && root["lab"] != nil ? Topology() : assumesCluster ? nil : known
-        reader.surroundings = Surroundings(
-            of: Set(root["tenants"]?.members.map(\.key) ?? []), in: cluster, author: author)
+        reader.surroundings = Surroundings(of: Set(root["tenants"]?.members.map(\.key) ?? []), in: cluster)
         reader.readRoot(root, includesLab)
         try reader.yaml.check(file, text)
+        if author != nil { reader.keepHosts(usedIn: known) }
         let own = reader.tenants.filter { author == nil || $0 == author }
         let problems = reader.surroundings.check(&reader.topology) {
             $0.unknownNames(besides: known) + $0.problems(besideOwnedPortsOf: known, tenants: own, deletes: deletes)
@@ -64,10 +65,18 @@ package struct ManifestReader {
         return plan
     }
 
+    /// Removes the hosts that neither the manifest lists nor a tenant's ports are bound to, so that no error lists them.
+    private mutating func keepHosts(usedIn view: Topology) {
+        topology.hosts = topology.hosts.filter {
+            others.contains(.host($0.key)) || !view.ports.bound(to: $0.key).isEmpty
+        }
+    }
+
     private mutating func readRoot(_ root: Value, _ includesLab: Bool) {
         let kinds = ObjectKind.sections(.plain)
         let defaults = kinds.filter { $0.layout == .mapWithDefault }
-        let keys = defaults.flatMap(\.keyNames) + kinds.map(\.section) + ["tenants", "lab"]
+        let single = ObjectKind.all.filter { $0.layout == .top }
+        let keys = (defaults + single).flatMap(\.keyNames) + kinds.map(\.section) + ["tenants", "lab"]
         // Keys that begin with `x-` only hold anchors.
         var own = root
         if own.isObject { own.members.removeAll { $0.key.hasPrefix("x-") } }
@@ -76,6 +85,10 @@ package struct ManifestReader {
             let object = TopologyObject(
                 key, from: key.kind.ownMembers(of: root), yaml, in: topology, onto: topology[key])
             if object != topology[key] { add(object, at: root) }
+        }
+        for kind in single {
+            let own = kind.ownMembers(of: root)
+            if !own.members.isEmpty { readObject(kind, .init("default", own, at: own.position), within: nil) }
         }
         for kind in kinds { readSection(kind, root[kind.section], within: nil) }
         if root["tenants"] == nil {
@@ -200,7 +213,7 @@ package struct ManifestReader {
 extension ObjectKind {
     /// The kinds that have a section at the top of a manifest, in a tenant or in a device. Devices come last.
     static func sections(_ naming: Naming) -> [ObjectKind] {
-        let kinds = all.filter { $0.naming == naming && ![.inTenant, .absent].contains($0.layout) }.sorted {
+        let kinds = all.filter { $0.naming == naming && ![.top, .inTenant, .absent].contains($0.layout) }.sorted {
             $0.rank < $1.rank
         }
         return kinds.filter { $0.layout != .devices } + kinds.filter { $0.layout == .devices }

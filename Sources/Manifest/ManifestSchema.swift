@@ -13,7 +13,7 @@ package enum ManifestSchema {
         var top = sections(.plain)
         top["tenants"] = ["additionalProperties": record(own(.inTenant), besides: sections(.ofTenant))]
         top["lab"] = ["description": "Hosts and machines for selvage lab"]
-        return record(own(.mapWithDefault), besides: top).merging([
+        return record(own(.mapWithDefault) + own(.top), besides: top).merging([
             "$schema": "http://json-schema.org/draft-07/schema#", "title": "Selvage manifest", "type": "object",
             "patternProperties": ["^x-": true],
         ])

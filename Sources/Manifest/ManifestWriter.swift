@@ -26,6 +26,7 @@ package struct ManifestWriter {
     }
 
     private mutating func writeTop() {
+        for kind in ObjectKind.all where kind.layout == .top { writeFields(0, of: ObjectKey(kind, "default")) }
         for kind in ObjectKind.sections(.plain) {
             let inline = kind.layout == .mapWithDefault ? ObjectKey(kind, "default") : nil
             writeFields(0, of: inline)

@@ -127,6 +127,7 @@ final class NodeContext: Sendable {
         var operations: [Transaction.Operation] = [
             .setCluster(ClusterRecord(id: identity.cluster, name: identity.clusterName)),
             .put(TopologyObject(TunnelZone(name: "default", encapsulation: .ofNewClusters))),
+            .put(TopologyObject(TenantDefaults())),
             .put(TopologyObject(Topology().host(identity.name, at: identity.tunnelAddress))),
         ]
         var node = NodeRecord(

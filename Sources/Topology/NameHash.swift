@@ -1,17 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// A key that consists of names. Each change of an object looks up such keys dozens of times, and SipHash, the default, would
-/// take an eighth of its time.
+/// A key that consists of names. Each change of an object looks up such keys dozens of times, so a `Hasher` gets one number in
+/// place of the texts.
 protocol NameKey: Hashable {
     func add(to hash: inout NameHash)
 }
 
 extension NameKey {
-    /// Each key returns this from `_rawHashValue(seed:)`, which dictionaries, sets and trees call in place of a `Hasher`. That
-    /// requirement of `Hashable` is undocumented, so `hash(into:)` has to be correct too.
     @inline(__always)
-    func hash(seed: Int) -> Int {
-        var hash = NameHash(seed: seed)
+    var nameHash: Int {
+        var hash = NameHash(seed: 0)
         add(to: &hash)
         return hash.value
     }
@@ -73,6 +71,5 @@ struct Name: NameKey, Sendable {
 
     static func == (a: Name, b: Name) -> Bool { isSameName(a.text, b.text) }
     func add(to hash: inout NameHash) { hash.add(text) }
-    func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
-    func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
+    func hash(into hasher: inout Hasher) { hasher.combine(nameHash) }
 }

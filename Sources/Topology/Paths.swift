@@ -39,8 +39,7 @@ extension DevicePath: NameKey {
         hash.add(name)
     }
 
-    public func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
-    public func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
+    public func hash(into hasher: inout Hasher) { hasher.combine(nameHash) }
 }
 
 /// The name of a port: `tenant/device/port`.
@@ -83,8 +82,7 @@ extension PortPath: NameKey {
         hash.add(name)
     }
 
-    public func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
-    public func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
+    public func hash(into hasher: inout Hasher) { hasher.combine(nameHash) }
 }
 
 /// A 64-bit hash of a name that is the same on every node and in every run (FNV-1a with a finishing mix).

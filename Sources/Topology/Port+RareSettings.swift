@@ -12,6 +12,7 @@ final class RareSettings: Sendable, Equatable {
         var uplink: Uplink?
         var owner: String?
         var dhcpRelay: [IPAddress] = []
+        var granted: [Prefix] = []
         var uuid: String?
         var next: HostInterface?
         var keep: UInt32?
@@ -69,6 +70,12 @@ extension Port {
     package var dhcpRelay: [IPAddress] {
         get { rare?.fields.dhcpRelay ?? [] }
         set { change { $0.dhcpRelay = newValue } }
+    }
+
+    /// Networks beyond a router's port in which its tenant may choose floating, virtual and NAT addresses.
+    package var granted: [Prefix] {
+        get { rare?.fields.granted ?? [] }
+        set { change { $0.granted = newValue } }
     }
 
     /// The name that libvirt and Nova know the port by.

@@ -211,6 +211,10 @@ package struct PortTable: Sendable, Equatable {
 
     package func count(of device: DevicePath) -> Int { devices[device]?.count ?? 0 }
 
+    func count(ofTenant tenant: String) -> Int {
+        devices.reduce(0) { $0 + ($1.key.tenant == tenant ? $1.value.count : 0) }
+    }
+
     /// Names of the ports that are bound to interfaces of a host.
     package func bound(to host: String) -> [String: [PortPath]] { bindings[host] ?? [:] }
 

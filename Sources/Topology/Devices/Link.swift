@@ -29,10 +29,10 @@ package struct Link: Record {
     private static let device = Form<String>.checked("a name, or tenant/name") {
         isValidName($0) || DevicePath($0) != nil
     }
-    /// The fields of a router's port, without those of operators: these concern interfaces of hosts.
+    /// The fields of a router's port, without those that concern interfaces of hosts. All of these are for operators.
     private static let portFields = Port.fields.filter {
-        $0.applies(blank.near) && $0.key.exists(in: .manifest) && $0.key.access == .tenants
-            && $0.key.name != "peer"
+        $0.applies(blank.near) && $0.key.exists(in: .manifest) && $0.key.name != "peer"
+            && ($0.key.access == .tenants || $0.key.name == "granted")
     }
     private var isOfRouter: Bool { near.kind == .router }
 

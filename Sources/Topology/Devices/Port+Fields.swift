@@ -11,104 +11,144 @@ extension Port: ObjectType {
         },
         Column("mac"), Column("tunnelKey", title: "TUNNEL KEY"),
     ]
-    // Fields that most ports have are read by closures: a key path to a computed property is interpreted on each use.
     package static let fields: [Field] = [
-        Field("kind", .choice, "Kind of its device", get: \.kind).only(in: .api).always().usually(""),
+        Field("kind", .choice, "Kind of its device", get: \.kind)
+            .only(in: .api).always().usually(""),
         Field("enabled", .flag, "A disabled port drops everything", get: \.isEnabled, set: { $0.isEnabled = $1 })
             .always(in: .api),
         Field("mac", .mac, "MAC of the machine, or of the router's port", get: \.mac, set: { $0.mac = $1 })
             .usually("learned; generated for routers")
-            .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }.unsummarized(),
+            .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }
+            .unsummarized(),
         Field("macSource", .choice, "Source of `mac`, which is read only if it is configured", get: \.macOrigin)
-            .only(in: .api).usually("configured").written { port, _ in port.isOfBridge && port.peer == nil },
+            .only(in: .api).usually("configured")
+            .written { port, _ in port.isOfBridge && port.peer == nil },
         Field(
             "address", .list(.interfaceAddress), "Of the machine or the router's port; 64 at most", get: \.addresses,
             set: { $0.addresses = $1 }
         )
         .inAPI("addresses").always(in: .api),
-        Field("vlan", \.vlan.accessVLAN, .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network")
-            .tagging
-            .only(if: \.isOfBridge).planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
-        Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridges: VLANs of tagged frames")
-            .tagging
-            .only(in: .manifest).only(if: \.isOfBridge).excludes("vlan").planned {
-                $0.vlan.asTrunk == nil ? [] : [("vlan", "\($0.vlan)")]
-            },
-        Field("native", \.vlan.nativeVLAN, VLANMode.Trunk.untagged.or("none", nil), "Trunks: VLAN of untagged frames")
-            .tagging
-            .only(in: .manifest).only(if: \.isOfBridge).needs("trunk").unplanned(),
-        Field("trunk", \.vlan.asTrunk, .optional(.record()), "VLANs of tagged frames").tagging.only(in: .api).excludes(
-            "vlan"),
-        Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host).changed(
-            by: .operatorsSet
-        ).unset { $0.attachment == .none },
-        Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
-            .changed(by: .operatorsSet).written { port, _ in
-                port.interface != nil && port.interface != port.impliedInterface
-            },
-        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer)
-            .unset { $0.peer == nil },
-        Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets into the device").rare.naming("chain"),
-        Field("outbound", \.filters.outbound, .optional(.name), "Chain for packets out of the device").rare.naming(
-            "chain"),
-        Field("groups", \.groups, .set(.name), "Port groups").naming("port-group").unset { $0.groups.isEmpty },
         Field(
-            "security", \.security, .set(.name).protecting(unless: "security: []"),
-            "Bridges: security groups; 8 at most"
+            "granted", .list(.addressOrNetwork), "Routers: addresses beyond this port that the tenant may use for NAT",
+            get: \.granted, set: { $0.granted = $1 }
         )
-        .only(if: \.isOfBridge).naming("security-group").unset { $0.security.isEmpty },
-        Field("allowed", \.allowed, .set(AllowedAddress.form), "Bridges: further sources of the machine; 64 at most")
-            .only(if: \.isOfBridge).unset { $0.allowed.isEmpty }.planned {
-                [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))]
-            },
-        Field("qos", \.quality, .record(), "Bridges: rates and marks").rare.only(if: \.isOfBridge).changed(
-            by: .operators),
-        Field("segment", \.segmentName, .optional(.name), "Bridges: network outside that several ports lead to").rare
-            .only(if: \.isOfBridge).changed(by: .operators)
-            .planned { [("segment", $0.segment.map { "\($0.name), preference \($0.preference)" } ?? "")] },
-        Field("preference", \.preference, .number(0...65_535), "Segments: the working port with the highest carries")
-            .rare
-            .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
-        Field("vxlan", \.vxlan, .optional(.record()), "VXLAN end points outside").rare.changed(by: .operators),
-        Field("services", \.services, .records(), "Bridges: services that the machine's traffic passes; 4 at most").rare
-            .only(if: \.isOfBridge).planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
-        Field("peers", \.bgp.peers, .records(), "Routers: BGP peers of an uplink; 64 at most").rare.labeled("peer")
-            .only(if: \.isOfRouter).changed(by: .operators).written {
-                $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty
-            }
-            .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
-        Field("snippet", \.bgp.snippet, .optional(.string), "Routers: more configuration for the daemon, up to 64 KB")
-            .rare
-            .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
-            .planned {
-                $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? []
-            },
-        Field("daemon", \.bgp.daemon, .choice, "Routers: routing daemon of an uplink").rare.only(if: \.isOfRouter)
-            .changed(
-                by: .operators),
-        Field("dhcpRelay", \.dhcpRelay, .list(.address), "Routers: DHCP servers that requests are relayed to").rare
-            .only(if: \.isOfRouter).since(4),
-        Field("owner", \.owner, .optional(.name), "Program that manages it. Stays until set to `none`").rare
-            .changed(by: .operators).only(in: .api).since(
-                4),
-        Field("uuid", \.uuid, .optional(.uuid), "Bridges: `interfaceid` by which libvirt names the port").rare
-            .only(if: \.isOfBridge).changed(by: .operatorsSet).since(4),
-        Field("next", \.next, .optional(.record()), "Interface of another host that takes over with its first frame")
-            .rare
-            .changed(by: .operators).only(in: .api).since(4),
+        .only(if: \.isOfRouter).changed(by: .operators).since(5),
         Field(
-            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without its interface until the port is collected"
-        ).rare
-            .changed(by: .operators).only(in: .api).since(4),
-        Field("published", \.published, .records(), "Ports of its host that lead to the machine").rare
-            .changed(by: .operators).only(in: .api).since(4),
-        Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey).only(in: .api)
-            .always(),
+            "vlan", .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network",
+            get: \.vlan.accessVLAN, set: { $0.vlan.accessVLAN = $1 }
+        )
+        .only(if: \.isOfBridge)
+        .planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
+        Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridges: VLANs of tagged frames")
+            .only(in: .manifest).only(if: \.isOfBridge).excludes("vlan")
+            .planned { $0.vlan.asTrunk == nil ? [] : [("vlan", "\($0.vlan)")] },
+        Field("native", \.vlan.nativeVLAN, VLANMode.Trunk.untagged.or("none", nil), "Trunks: VLAN of untagged frames")
+            .only(in: .manifest).only(if: \.isOfBridge).needs("trunk").unplanned(),
+        Field(
+            "trunk", .optional(.record()), "VLANs of tagged frames", get: \.vlan.asTrunk, set: { $0.vlan.asTrunk = $1 }
+        )
+        .only(in: .api).excludes("vlan"),
+        Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host)
+            .changed(by: .operatorsSet),
+        Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
+            .changed(by: .operatorsSet)
+            .written { port, _ in port.interface != nil && port.interface != port.impliedInterface },
+        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer),
+        Field(
+            "inbound", .optional(.name), "Chain for packets into the device", get: \.filters.inbound,
+            set: { $0.filters.inbound = $1 }
+        )
+        .naming("chain"),
+        Field(
+            "outbound", .optional(.name), "Chain for packets out of the device", get: \.filters.outbound,
+            set: { $0.filters.outbound = $1 }
+        )
+        .naming("chain"),
+        Field("groups", .set(.name), "Port groups", get: \.groups, set: { $0.groups = $1 })
+            .naming("port-group"),
+        Field(
+            "security", .set(.name).protecting(unless: "security: []"), "Bridges: security groups; 8 at most",
+            get: \.security, set: { $0.security = $1 }
+        )
+        .only(if: \.isOfBridge).naming("security-group"),
+        Field(
+            "allowed", .set(AllowedAddress.form), "Bridges: further sources of the machine; 64 at most",
+            get: \.allowed, set: { $0.allowed = $1 }
+        )
+        .only(if: \.isOfBridge)
+        .planned { [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))] },
+        Field("qos", .record(), "Bridges: rates and marks", get: \.quality, set: { $0.quality = $1 })
+            .only(if: \.isOfBridge).changed(by: .operators),
+        Field(
+            "segment", .optional(.name), "Bridges: network outside that several ports lead to", get: \.segmentName,
+            set: { $0.segmentName = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operators)
+        .planned { [("segment", $0.segment.map { "\($0.name), preference \($0.preference)" } ?? "")] },
+        Field(
+            "preference", .number(0...65_535), "Segments: the working port with the highest carries",
+            get: \.preference, set: { $0.preference = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
+        Field("vxlan", .optional(.record()), "VXLAN end points outside", get: \.vxlan, set: { $0.vxlan = $1 })
+            .changed(by: .operators),
+        Field(
+            "services", .records(), "Bridges: services that the machine's traffic passes; 4 at most", get: \.services,
+            set: { $0.services = $1 }
+        )
+        .only(if: \.isOfBridge)
+        .planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
+        Field(
+            "peers", .records(), "Routers: BGP peers of an uplink; 64 at most", get: \.bgp.peers,
+            set: { $0.bgp.peers = $1 }
+        )
+        .labeled("peer").only(if: \.isOfRouter).changed(by: .operators)
+        .written { $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty }
+        .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
+        Field(
+            "snippet", .optional(.string), "Routers: more configuration for the daemon, up to 64 KB",
+            get: \.bgp.snippet, set: { $0.bgp.snippet = $1 }
+        )
+        .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
+        .planned { $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? [] },
+        Field("daemon", .choice, "Routers: routing daemon of an uplink", get: \.bgp.daemon, set: { $0.bgp.daemon = $1 })
+            .only(if: \.isOfRouter).changed(by: .operators),
+        Field(
+            "dhcpRelay", .list(.address), "Routers: DHCP servers that requests are relayed to", get: \.dhcpRelay,
+            set: { $0.dhcpRelay = $1 }
+        )
+        .only(if: \.isOfRouter).since(4),
+        Field(
+            "owner", .optional(.name), "Program that manages it. Stays until set to `none`", get: \.owner,
+            set: { $0.owner = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(4),
+        Field(
+            "uuid", .optional(.uuid), "Bridges: `interfaceid` by which libvirt names the port", get: \.uuid,
+            set: { $0.uuid = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operatorsSet).since(4),
+        Field(
+            "next", .optional(.record()), "Interface of another host that takes over with its first frame",
+            get: \.next, set: { $0.next = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(4),
+        Field(
+            "keep", .optional(.seconds(0...86_400)), "Seconds without its interface until the port is collected",
+            get: \.keep, set: { $0.keep = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(4),
+        Field(
+            "published", .records(), "Ports of its host that lead to the machine", get: \.published,
+            set: { $0.published = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(4),
+        Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
+            .only(in: .api).always(),
     ]
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
-    package var isPlain: Bool { rare == nil }
     package var manager: String? {
         if isMonitor { return Topology.cluster }
         return path.device.tenant == NeutronResource.tenant || peer?.device.tenant == NeutronResource.tenant
@@ -151,6 +191,9 @@ extension Port: ObjectType {
             throw Mistake("a router's port has no VLANs", "set them on the bridge's port")
         }
         if isOfRouter, uuid != nil { throw Mistake("a router's port has no uuid", "set it on a machine's port") }
+        if isOfBridge, !granted.isEmpty {
+            throw Mistake("a bridge's port has no granted", "set it on the router's port")
+        }
         // A client that changes something else sends back the MAC that it read.
         if let source = given["macSource"], source != "configured" { mac = Port.derivedMAC(for: path) }
         let (host, isManifest) = (
@@ -178,14 +221,6 @@ extension Port: ObjectType {
         }
         attachment = .peer(peer)
     }
-
-    package func reservedChange(from old: Port?) -> String? {
-        func foreign(_ port: Port?) -> [ServiceHop] {
-            (port?.services ?? []).filter { $0.ports.contains { $0.device.tenant != path.device.tenant } }
-        }
-        if foreign(self) != foreign(old) { return "services at ports of other tenants" }
-        return (old?.segment != nil || old?.vxlan != nil) && vlan != old?.vlan ? "VLANs that lead outside" : nil
-    }
 }
 
 extension Form<PortPath> {
@@ -200,9 +235,4 @@ extension Form<String> {
         text.split(separator: "-", omittingEmptySubsequences: false).map(\.utf8.count) == [8, 4, 4, 4, 12]
             && text.allSatisfy { $0 == "-" || $0.isASCII && $0.isHexDigit } ? text.lowercased() : nil
     }
-}
-
-/// There may be 100,000 ports, and most have no VLANs.
-extension RecordField<Port> {
-    fileprivate var tagging: RecordField { unset { $0.vlan == .access(0) } }
 }

@@ -22,8 +22,7 @@ final class PortStorage: Shared, @unchecked Sendable {
         var appliedBinding: RunningState.Binding?
         var rare: RareSettings?
     }
-    // Only `Port` accesses this, by reads and assignments that never overlap. A check would cost a call for each.
-    @exclusivity(unchecked) var fields: Fields
+    var fields: Fields
 
     init(_ fields: Fields) { self.fields = fields }
 

@@ -36,6 +36,8 @@ package struct NamedTable<Value: Sendable & Equatable>: Sendable, Equatable {
         (tenants[Name(tenant)] ?? [:]).values.lazy.map { $0.as(Value.self) }
     }
 
+    func count(of tenant: String) -> Int { tenants[Name(tenant)]?.count ?? 0 }
+
     package var isEmpty: Bool { tenants.isEmpty }
 
     /// The names whose values differ.

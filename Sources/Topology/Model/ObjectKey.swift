@@ -4,8 +4,7 @@ import Wire
 
 /// The kind and name of an object.
 package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertible {
-    /// Kinds are never freed. Counting references to them would make all threads write to the same memory.
-    package unowned(unsafe) let kind: ObjectKind
+    package let kind: ObjectKind
     /// The name's parts, from the tenant's place on; those that the kind doesn't have are empty.
     let portPath: PortPath
     private var first: String { portPath.device.tenant }
@@ -63,6 +62,5 @@ extension ObjectKey: NameKey {
         portPath.add(to: &hash)
     }
 
-    package func hash(into hasher: inout Hasher) { hasher.combine(hash(seed: 0)) }
-    package func _rawHashValue(seed: Int) -> Int { hash(seed: seed) }
+    package func hash(into hasher: inout Hasher) { hasher.combine(nameHash) }
 }

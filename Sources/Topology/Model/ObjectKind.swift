@@ -19,6 +19,7 @@ package final class ObjectKind: Sendable, Hashable {
         Mirror.kind,
         TenantSettings.kind,
         NeutronResource.kind,
+        TenantDefaults.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.
@@ -43,6 +44,8 @@ package final class ObjectKind: Sendable, Hashable {
         case list
         /// A map, but the keys of the object `default` stand at the top of the manifest.
         case mapWithDefault
+        /// Only the object `default` exists, and only if the top of the manifest has one of its keys.
+        case top
         /// The keys stand in the tenant of the same name.
         case inTenant
         /// Manifests don't have the kind.
@@ -96,13 +99,6 @@ package final class ObjectKind: Sendable, Hashable {
         type.keys.enumerated().filter { isWanted($1) }.map { $0.offset }
     }
 
-    /// Whether these fields have their defaults in each object that ``Record/isPlain``.
-    func areRare(_ indices: [Int]) -> Bool { type.areRare(indices) }
-
     package static func == (a: ObjectKind, b: ObjectKind) -> Bool { a === b }
     package func hash(into hasher: inout Hasher) { hasher.combine(code) }
-}
-
-extension ObjectType {
-    fileprivate static func areRare(_ indices: [Int]) -> Bool { indices.allSatisfy { fields[$0].isRare } }
 }

@@ -23,6 +23,8 @@ package protocol ObjectType: Record {
     func check(in topology: Topology, _ found: inout [Problem])
     /// Describes a change that tenants may not make, where that depends on values and not only on the field.
     func reservedChange(from old: Self?) -> String?
+    /// Describes what keeps tenants from deleting the object, where that depends on values.
+    var reservedDeletion: String? { get }
     /// The object as `export` writes it.
     func exported(from topology: Topology) -> Self
 }
@@ -62,5 +64,6 @@ extension ObjectType {
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {}
     package func check(in topology: Topology, _ found: inout [Problem]) {}
     package func reservedChange(from old: Self?) -> String? { nil }
+    package var reservedDeletion: String? { nil }
     package func exported(from topology: Topology) -> Self { self }
 }

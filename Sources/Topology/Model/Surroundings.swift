@@ -6,22 +6,18 @@ package struct Surroundings {
     /// `nil`: there is no cluster to ask, and all that the manifest names is assumed to exist.
     private let cluster: Topology?
     private let tenants: Set<String>
-    private let author: String?
     private var borrowed: Set<ObjectKey> = []
     private var assumedPorts: Set<PortPath> = []
-    /// The ports that the author may name: those that it uses already. Errors must not reveal others. `nil`: all.
-    private lazy var visible: Set<PortPath>? = author.flatMap { cluster?.foreignPorts(usedBy: [$0]) }
 
-    /// - Parameter author: the tenant that sends the manifest; `nil` for operators.
-    package init(of tenants: Set<String>, in cluster: Topology?, author: String?) {
-        (self.tenants, self.cluster, self.author) = (tenants, cluster, author)
+    package init(of tenants: Set<String>, in cluster: Topology?) {
+        self.tenants = tenants
+        self.cluster = cluster
     }
 
     /// Adds the device at the far end of a link.
     package mutating func lend(endOf link: Value, to topology: inout Topology) {
         for kind in [Bridge.kind, Router.kind] {
-            guard let key = link[kind.name]?.text.flatMap({ ObjectKey(kind, $0) }), !tenants.contains(key.path.tenant),
-                visible?.contains(where: { $0.device == key.path }) ?? true
+            guard let key = link[kind.name]?.text.flatMap({ ObjectKey(kind, $0) }), !tenants.contains(key.path.tenant)
             else { continue }
             lend(cluster == nil ? TopologyObject(kind.type.init(key)) : cluster?[key], to: &topology)
         }
@@ -46,7 +42,6 @@ package struct Surroundings {
     package mutating func check(_ topology: inout Topology, _ checks: (Topology) -> [Problem]) -> [Problem] {
         for path in topology.foreignPorts(usedBy: tenants) where topology.ports[path] == nil {
             if cluster == nil { assumedPorts.insert(path) }
-            guard visible?.contains(path) ?? true else { continue }
             for key in [.port(path), ObjectKey(Bridge.kind, path.device), ObjectKey(Router.kind, path.device)] {
                 lend(cluster?[key], to: &topology)
             }
@@ -79,7 +74,7 @@ package struct Surroundings {
 
 extension Topology {
     /// Ports of other tenants that the links, services and mirrors of some tenants lead to.
-    fileprivate func foreignPorts(usedBy tenants: Set<String>) -> Set<PortPath> {
+    func foreignPorts(usedBy tenants: Set<String>) -> Set<PortPath> {
         var used: [PortPath] = []
         for port in ports.values where tenants.contains(port.path.device.tenant) {
             if let peer = port.peer { used.append(peer) }

@@ -15,8 +15,9 @@ extension TopologyObject {
     /// The oldest command format that can hold the object.
     package var commandFormat: UInt8 {
         let frozen = self.as(Port.self)?.format ?? kind.layoutType.map { frozenFormat($0) } ?? 0
-        return max(
-            frozen > 13 ? Self.recordFormat : 1, kind.since, laterFields.map { kind.type.keys.format(of: $0) } ?? 0)
+        let later = laterFields.map { kind.type.keys.format(of: $0) } ?? 0
+        let limits = kind == TenantSettings.kind ? self.as(TenantSettings.self)?.limitsFormat : nil
+        return max(frozen > 13 ? Self.recordFormat : 1, kind.since, later, limits ?? 0)
     }
 
     private func frozenFormat<T: FrozenLayout>(_: T.Type) -> UInt8 { self.as(T.self)?.format ?? 0 }
@@ -38,7 +39,7 @@ extension TopologyObject {
             }
             return members.isEmpty && isFrozen ? nil : Value(.object(members))
         }
-        return isPlain && kind.areLaterFieldsRare ? nil : collect(content)
+        return collect(content)
     }
 
     package func encode(_ out: inout ByteWriter) {
@@ -96,15 +97,12 @@ extension ObjectType {
 extension ObjectKind {
     private static let storage = byCode { kind in
         let fields = kind.fields { $0.exists(in: .api) && (kind.since > 0 || $0.newestFormat > 0) }
-        return (
-            type: kind.type as? any FrozenLayout.Type, fields: fields, areRare: kind.since == 0 && kind.areRare(fields)
-        )
+        return (type: kind.type as? any FrozenLayout.Type, fields: fields)
     }
 
     fileprivate var layoutType: (any FrozenLayout.Type)? { Self.storage[Int(code) - 1].type }
     /// Indices of the fields that may need more than the frozen layout.
     fileprivate var laterFields: [Int] { Self.storage[Int(code) - 1].fields }
-    fileprivate var areLaterFieldsRare: Bool { Self.storage[Int(code) - 1].areRare }
 }
 
 extension ObjectKey {

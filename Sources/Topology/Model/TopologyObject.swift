@@ -76,17 +76,11 @@ package struct TopologyObject: Sendable, Equatable {
     /// See ``Record/keepSecrets(of:)``.
     package mutating func keepSecrets(of old: TopologyObject?) {
         func keep<T: ObjectType>(_ new: inout T) { if let old = old?.as(T.self) { new.keepSecrets(of: old) } }
-        if mayHaveSecrets { keep(&content) }
+        keep(&content)
     }
 
     /// See ``Record/hiddenSecret``.
-    package var hiddenSecret: String? { mayHaveSecrets ? content.hiddenSecret : nil }
-
-    /// See ``Record/isPlain``.
-    var isPlain: Bool { self.as(Port.self)?.isPlain ?? content.isPlain }
-
-    private var mayHaveSecrets: Bool { !(isPlain && Self.areSecretsRare[Int(kind.code) - 1]) }
-    private static let areSecretsRare = ObjectKind.byCode { $0.areRare($0.fields { $0.hasSecrets }) }
+    package var hiddenSecret: String? { content.hiddenSecret }
 
     /// Describes a change from `old` that only operators may make; `nil` if the object's tenant may make it.
     package func reservedChange(from old: TopologyObject?) -> String? {
@@ -98,9 +92,10 @@ package struct TopologyObject: Sendable, Equatable {
         return find(content)
     }
 
-    /// The name of a field that keeps tenants from deleting the object.
-    package var enforcedField: String? {
+    /// Describes what keeps tenants from deleting the object; `nil` if its tenant may.
+    package var reservedDeletion: String? {
         kind.type.keys.first { $0.access == .operatorsEnforce && value(.api)[$0.apiName] != nil }?.name
+            ?? content.reservedDeletion
     }
 
     package static func == (a: TopologyObject, b: TopologyObject) -> Bool {

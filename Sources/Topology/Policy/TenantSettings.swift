@@ -2,11 +2,11 @@
 import Fields
 import Wire
 
-/// A tenant's connection limits and idle timeouts, set by operators.
+/// A tenant's limits and idle timeouts, set by operators.
 package struct TenantSettings: Sendable, Equatable {
-    /// The tenant's limits on each host. Defaults: ``TenantLimits/standard``.
+    /// The limits of a tenant.
     package enum Limit: String, Sendable, CaseIterable {
-        /// Connections of all its ports.
+        /// Connections of all its ports, on each host. This and the next three default to ``TenantLimits/standard``.
         case connections
         /// Connections that began at one of its ports.
         case connectionsPerPort
@@ -14,6 +14,36 @@ package struct TenantSettings: Sendable, Equatable {
         case translations
         /// Translated connections that began at one of its ports.
         case translationsPerPort
+        /// Flows on each host.
+        case flows
+        /// Lines a second that its rules log on each host.
+        case logLines
+        /// Its objects in the cluster. These and the rest bind only changes by the tenant's own keys.
+        case bridges, routers, ports, chains, groups, pools
+        /// Items in the lists of its objects: rules, routes, members, and addresses in groups and rules.
+        case entries
+        /// Routers that check the members of a pool. Each takes a thread and a port of some host.
+        case healthChecks
+        case floatingAddresses
+        /// Objects that one change creates or replaces.
+        case objectsPerChange
+
+        /// The value in a cluster with ``TenantDefaults``; `nil` for the limits of connections, which all clusters have.
+        package var standard: UInt32? {
+            switch self {
+            case .connections, .connectionsPerPort, .translations, .translationsPerPort: nil
+            case .flows: 100_000
+            case .logLines: 100
+            case .bridges, .pools: 512
+            case .routers: 128
+            case .ports: 8192
+            case .chains, .groups: 2048
+            case .entries: 250_000
+            case .healthChecks: 16
+            case .floatingAddresses: 64
+            case .objectsPerChange: 4096
+            }
+        }
     }
 
     /// Idle timeouts of connections.
@@ -34,6 +64,8 @@ package struct TenantSettings: Sendable, Equatable {
 
     package init(name: String) { self.name = name }
 
+    /// The oldest command format that knows all of ``limits``; 0 if every format does.
+    var limitsFormat: UInt8 { limits.keys.contains { $0.standard != nil } ? TenantDefaults.kind.since : 0 }
 }
 
 extension Topology {
@@ -59,7 +91,7 @@ extension TenantSettings: OperatorObject {
     package static let fields: [Field] = [
         Field(
             "limits", \.limits, .dictionary(.choice, .number(1...largestLimit), known: Limit.allCases.map(\.rawValue)),
-            "Connections that one host keeps for the tenant"
+            "The tenant's share of objects, flows and connections"
         )
         .written { $1 == .api || !$0.limits.isEmpty || $0.lifetimes.isEmpty }.planned { $0.lines("limits", unit: "") },
         Field(

@@ -123,11 +123,15 @@ extension Mirror: TenantObject {
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 
+    /// Only operators send copies out of the tenant, so such a mirror is theirs.
+    package var reservedDeletion: String? {
+        guard let port = target.port else { return "copies to \(target)" }
+        return port.device.tenant == path.tenant ? nil : "copies to a port of another tenant"
+    }
+
     package func reservedChange(from old: Mirror?) -> String? {
-        if let port = target.port {
-            return port.device.tenant == path.tenant ? nil : "copies to a port of another tenant"
-        }
-        guard var old, old.target == target else { return "copies to \(target)" }
+        guard var old, old.target == target else { return reservedDeletion ?? old?.reservedDeletion }
+        if target.port != nil { return reservedDeletion }
         // Sampling more packets costs all tenants of the hosts, so a tenant may only switch it on and off.
         old.isEnabled = isEnabled
         return target.isRecord && old != self ? "flow records (except enabled)" : nil

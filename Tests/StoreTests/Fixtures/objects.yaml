@@ -2,6 +2,7 @@
 # of that release's API is missing here. Hosts h1 to h4 run no node: nothing is bound, and no daemon is started.
 tunnel: gre
 mtu: 1600
+tenantLimits: { ports: 2000, logLines: 50 }
 zones:
   fast: { tunnel: vxlan, mtu: 9000 }
 hosts:
@@ -27,7 +28,7 @@ tenants:
       stopped: { enabled: false }
 
   acme:
-    limits: { connections: 100000, connectionsPerPort: 5000, translations: 50000, translationsPerPort: 1000 }
+    limits: { connections: 100000, connectionsPerPort: 5000, translations: 50000, translationsPerPort: 1000, routers: 40 }
     lifetimes:
       { tcpOpening: 20, tcpEstablished: 7200, tcpClosing: 60, tcpClosed: 5, unanswered: 10, udp: 90, icmp: 15, other: 300 }
     addressGroups:
@@ -200,7 +201,8 @@ tenants:
           - { bridge: web }
           - { bridge: web, name: second, vlan: 10, address: 10.0.2.1/24, mac: "02:00:00:00:aa:01", enabled: false,
               inbound: actions, outbound: conditions, groups: [edge, twins] }
-          - { router: provider/edge, address: [100.64.0.2/30, "fd64::2/64"], peer: [100.64.0.1/30, "fd64::1/64"] }
+          - { router: provider/edge, address: [100.64.0.2/30, "fd64::2/64"], peer: [100.64.0.1/30, "fd64::1/64"],
+              granted: [203.0.113.16/28, "2001:db8:5::7"] }
         routes:
           - { to: default, via: 100.64.0.1 }
         nat:
