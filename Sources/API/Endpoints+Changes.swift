@@ -32,7 +32,7 @@ package struct PlanAnswer: Codable, Sendable {
 
 /// Endpoints for several objects at once, such as transactions and manifests.
 struct ChangeEndpoints {
-    let node: any NodeInterface
+    let node: any ReplicatedNode
     let events = WatchEvents()
 
     var all: [Endpoint] { [transaction, apply, export, watch] }
@@ -60,24 +60,24 @@ struct ChangeEndpoints {
                 try call.mayRead(key.tenant)
                 conditions.append(.revision(key, condition["revision"]?.text.flatMap(UInt64.init) ?? 0))
             }
-            var operations: [Transaction.Operation] = []
-            try await node.replica.catchUp()
-            let topology = node.replica.state.topology
-            for operation in call.json["operations"]?.items ?? [] {
-                let key = try ChangeEndpoints.key(operation)
-                if operation["action"] == "delete" {
-                    operations += try call.deletion(of: key, cascade: operation["cascade"] == true, topology)
-                } else if let value = operation[key.kind.identifier] {
-                    operations.append(.put(try call.object(key, from: value, topology)))
-                } else {
-                    throw APIError.invalid(
-                        key.name, "there is nothing to put",
-                        "add \(key.kind.identifier): {...} beside kind, name and action")
+            let written = try await node.write(for: call) { draft in
+                draft.conditions = conditions
+                for operation in call.json["operations"]?.items ?? [] {
+                    let key = try ChangeEndpoints.key(operation)
+                    try call.mayWrite(key.tenant)
+                    if operation["action"] == "delete" {
+                        draft.delete(key, cascade: operation["cascade"] == true, for: call.caller)
+                    } else if let value = operation[key.kind.identifier] {
+                        draft.put(try call.object(key, from: value, &draft))
+                    } else {
+                        throw APIError.invalid(
+                            key.name, "there is nothing to put",
+                            "add \(key.kind.identifier): {...} beside kind, name and action")
+                    }
                 }
             }
-            let revision = try await ObjectEndpoints.submit(operations, conditions, node)
-            return try .json(
-                ChangeAnswer(revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node)))
+            let waited = try await node.wait(for: written.revision, ifWantedBy: call)
+            return try .json(ChangeAnswer(revision: written.revision, wait: waited))
         }
     }
 
@@ -99,43 +99,29 @@ struct ChangeEndpoints {
             answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
             problems: [409, 422, 503]
         ) { [node] call in
-            // Refuse viewers before parsing the manifest.
-            if case .viewer? = call.caller.role { try call.mayWrite(nil) }
+            // Refuse viewers before parsing the manifest. A lab's manifest concerns all tenants.
+            if try call.caller.role == .viewer || call.flag("lab") { try call.mayWrite(nil) }
             let text = ManifestFile.text(of: call.body.bytes)
             let dryRun = try call.flag("dryRun") || call.flag("dry-run")
             let keep = try call.flag("keep")
-            // Plan again if the topology changed before the commit.
-            for attempt in 0... {
-                try await node.replica.barrier()
-                let state = node.replica.state
-                let (plan, note) = try ChangeEndpoints.plan(text, call, state, keep)
+            let written = try await node.write(for: call, from: .confirmed) { draft in
+                let (plan, note) = try ChangeEndpoints.plan(text, call, draft.state, keep)
+                draft.isDryRun = dryRun
+                for item in plan.items {
+                    if let object = item.object { draft.put(object) } else { draft.delete(item.key) }
+                }
                 let items = plan.items.filter(\.isVisible).map { item in
-                    let lost = item.action == .delete ? state.topology[item.key]?.as(Port.self)?.binding : nil
+                    let lost = item.action == .delete ? draft.topology[item.key]?.as(Port.self)?.binding : nil
                     return PlanAnswer.Item(
                         action: item.action.rawValue, kind: item.key.kind.name, name: item.key.name,
                         changes: item.changes + (lost.map { ["in use: \($0.interface) on \($0.host)"] } ?? []))
                 }
-                if dryRun || plan.isEmpty {
-                    let waited = dryRun ? nil : try await ObjectEndpoints.wait(call, state.topology.revision, node)
-                    return try .json(
-                        PlanAnswer(
-                            items: items, revision: state.topology.revision, applied: !dryRun, wait: waited, note: note)
-                    )
-                }
-                let conditions = plan.items.map {
-                    Transaction.Precondition.revision($0.key, state.version(of: $0.key)?.modified ?? 0)
-                }
-                let operations = plan.items.map { item in
-                    item.object.map(Transaction.Operation.put) ?? .delete(item.key, cascade: false)
-                }
-                do {
-                    let revision = try await ObjectEndpoints.submit(operations, conditions, node)
-                    let waited = try await ObjectEndpoints.wait(call, revision, node)
-                    return try .json(
-                        PlanAnswer(items: items, revision: revision, applied: true, wait: waited, note: note))
-                } catch let error as APIError where error.type == "conflict" && attempt < 5 { continue }
+                return PlanAnswer(items: items, revision: 0, applied: !dryRun, note: note)
             }
-            return .empty
+            var answer = written.result
+            answer.revision = written.revision
+            if !dryRun { answer.wait = try await node.wait(for: written.revision, ifWantedBy: call) }
+            return try .json(answer)
         }
     }
 
@@ -166,7 +152,6 @@ struct ChangeEndpoints {
             from: state.topology, to: manifest.topology, tenants: tenants, others: manifest.others,
             running: isLab ? nil : manifest.running, isRecorded: state.format >= TopologyObject.recordFormat,
             removes: !keep)
-        for item in plan.items { try call.mayChange(item.key, to: item.object, state.topology) }
         // Deleting the far end too would let a provider's manifest cut off the tenants that it forgot.
         for item in plan.items where item.action == .delete && item.key.kind.naming == .ofDevice {
             guard let far = state.topology.cascade(of: item.key).first, !tenants.contains(far.path.tenant) else {
@@ -209,7 +194,7 @@ struct ChangeEndpoints {
             problems: [404, 503], effort: .long
         ) { [node] call in
             let tenant = try call.tenant
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             // An empty export would pass for a backup.
             if let tenant, call.caller.tenant == nil, case let known = state.topology.tenants, !known.contains(tenant) {
                 throw APIError(

@@ -50,7 +50,7 @@ struct ClusterEndpoints {
             summary: "Tokens, without their secrets.", access: .operator, parameters: [.stale],
             answers: [.init(status: 200, text: "Tokens.", schema: .array(Schemas.token))], problems: [503]
         ) { [node] call in
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             return try .json(
                 state.tokens.values.sorted { $0.id < $1.id }.map { token in
                     TokenAnswer(
@@ -233,7 +233,7 @@ struct ClusterEndpoints {
                     schema: .string(format: "binary"))
             ], problems: [503], effort: .long
         ) { [node] call in
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             return Reply(
                 status: 200, type: "application/octet-stream",
                 body: .bytes(ByteBuffer(bytes: SnapshotFile.backup(of: state))))

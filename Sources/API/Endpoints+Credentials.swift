@@ -26,7 +26,7 @@ struct CredentialEndpoints {
             access: .operator, parameters: [.stale],
             answers: [.init(status: 200, text: "Certificates.", schema: .array(Schemas.clientRecord))], problems: [503]
         ) { [node] call in
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             let now = wallClock()
             let current = state.clients.values.filter { state.end(of: $0) > now }
             return try .json(
@@ -43,7 +43,7 @@ struct CredentialEndpoints {
             answers: [.init(status: 200, text: "The revoked certificate.", schema: Schemas.clientRecord)],
             problems: [409, 422, 503]
         ) { [node] call in
-            let record = try Self.record(for: try call.decode(), in: try await ObjectEndpoints.state(call, node))
+            let record = try Self.record(for: try call.decode(), in: try await node.state(for: call))
             try await node.submit([.revokeClient(record)], by: call.caller)
             let state = node.replica.state
             let revoked = state.clients[record.serial] ?? record
@@ -121,7 +121,7 @@ struct CredentialEndpoints {
             summary: "API keys, without their secrets.", access: .operator, parameters: [.stale],
             answers: [.init(status: 200, text: "Keys.", schema: .array(Schemas.key))], problems: [503]
         ) { [node] call in
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             return try .json(state.keys.values.sorted { $0.name < $1.name }.map { Self.answer($0) })
         }
     }
@@ -146,7 +146,7 @@ struct CredentialEndpoints {
             let key = AccessKey(
                 name: request.name, role: role, secretHash: Cryptography.sha256(secret), created: now,
                 expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)
-            let exists = try await ObjectEndpoints.state(call, node).keys[key.name] != nil
+            let exists = try await node.state(for: call).keys[key.name] != nil
             try await node.submit([.putKey(key)], by: call.caller)
             node.log("key \(key.name) (\(role)) was \(exists ? "replaced" : "created") by \(call.caller.author)")
             let text = AccessKeys.text(name: key.name, secret: secret)

@@ -13,26 +13,36 @@ struct ForeignEndpoints {
     /// Docker's calls concern this host's interfaces, so only the Unix socket has them.
     let isLocal: Bool
 
-    private static let neutronRoot = "/neutron"
-
     func endpoint(for head: HTTPRequestHead, _ target: RequestTarget) -> Endpoint? {
         if isLocal, head.method == .POST,
             ["/Plugin.", "/NetworkDriver.", "/IpamDriver."].contains(where: target.path.hasPrefix)
         {
-            return endpoint(.operator, .usual) { [node] call in
+            return Endpoint(.operator, .usual) { [node] call in
                 let answer = await node.answerDocker(
                     String(target.path.dropFirst()), (try? Value(json: call.body.bytes)) ?? .null)
                 return .json(answer ?? [:], status: answer == nil ? 404 : 200)
             }
         }
-        guard (target.path + "/").hasPrefix(Self.neutronRoot + "/") else { return nil }
+        return NeutronEndpoints(node: node, isLocal: isLocal).endpoint(for: head, target)
+    }
+}
+
+/// OpenStack's network API.
+struct NeutronEndpoints {
+    let node: any ReplicatedNode
+    let isLocal: Bool
+
+    private static let root = "/neutron"
+
+    func endpoint(for head: HTTPRequestHead, _ target: RequestTarget) -> Endpoint? {
+        guard (target.path + "/").hasPrefix(Self.root + "/") else { return nil }
         var request = NeutronRequest(
-            head.method == .HEAD ? "GET" : head.method.rawValue, String(target.path.dropFirst(Self.neutronRoot.count)))
+            head.method == .HEAD ? "GET" : head.method.rawValue, String(target.path.dropFirst(Self.root.count)))
         request.query = target.allValues
         request.root =
-            "\(isLocal ? "http" : "https")://\(head.headers.first(name: "host") ?? "localhost")\(Self.neutronRoot)"
-        if request.path.isEmpty { return endpoint(.open, .brief) { [request] _ in .json(request.versions) } }
-        return endpoint(.known, .long) { [request] call in
+            "\(isLocal ? "http" : "https")://\(head.headers.first(name: "host") ?? "localhost")\(Self.root)"
+        if request.path.isEmpty { return Endpoint(.open, .brief) { [request] _ in .json(request.versions) } }
+        return Endpoint(.known, .long) { [request] call in
             do { return try await answer(request, call) } catch {
                 let other = APIError(error)
                 let refusal =
@@ -52,14 +62,15 @@ struct ForeignEndpoints {
                 throw APIError.badRequest("the body isn't valid JSON: \(error)")
             }
         }
-        let (status, body) = try await node.replica.edit(request.answer)
+        let (status, body) = try await node.edit(for: call, request.answer)
         return body.map { Reply.json($0, status: status) } ?? Reply(status: status, type: "", body: .none)
     }
+}
 
-    private func endpoint(
-        _ access: Endpoint.Access, _ effort: Effort, _ handle: @escaping @Sendable (Call) async throws -> Reply
-    ) -> Endpoint {
-        Endpoint(
+extension Endpoint {
+    /// An endpoint that takes any body, and isn't described.
+    fileprivate init(_ access: Access, _ effort: Effort, _ handle: @escaping @Sendable (Call) async throws -> Reply) {
+        self.init(
             method: .post, path: "", id: "", tag: "", summary: "", access: access,
             body: .init(type: "*/*", schema: .any), answers: [], effort: effort, handle: handle)
     }

@@ -32,7 +32,7 @@ struct InterfaceEndpoints {
             answers: [.init(status: 200, text: "In order of their ports.", schema: .array(Self.settings))],
             problems: [503]
         ) { [node] call in
-            let topology = try await ObjectEndpoints.state(call, node).topology
+            let topology = try await node.state(for: call).topology
             return .json(
                 Value.array(
                     topology.ports(on: node.name).map { GuestSettings(of: $0, on: node.name, in: topology).value(.api) }
@@ -52,7 +52,7 @@ struct InterfaceEndpoints {
             let place = try place(call)
             let request = try InterfaceRequest(checking: call.json, as: place.interface)
             if request.keep == 0 { try? RouteNetlink().setAlias(place.interface, PortCollector.alias) }
-            let (old, port) = try await node.replica.edit {
+            let (old, port) = try await node.edit(for: call) {
                 ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
             }
             let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
@@ -68,7 +68,7 @@ struct InterfaceEndpoints {
             answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
         ) { [node] call in
             let place = try place(call)
-            if let port = try await node.replica.edit({ $0.release(place) }), port.concernsLegs {
+            if let port = try await node.edit(for: call, { $0.release(place) }), port.concernsLegs {
                 try? await node.updateLeg(in: port.path.device)
             }
             return .empty
@@ -97,7 +97,7 @@ extension NodeInterface {
             }
         } catch {
             let place = HostInterface(host: name, interface: settings.interface)
-            try? await replica.edit { edit in if let old { edit.put(old) } else { edit.release(place) } }
+            try? await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
             throw error
         }
         return settings

@@ -39,7 +39,7 @@ struct MemberEndpoints {
         ) { [node] call in
             let key = try Pool.kind.key(call)
             try call.mayRead(key.tenant)
-            let state = try await ObjectEndpoints.state(call, node)
+            let state = try await node.state(for: call)
             guard state.version(of: key) != nil else { throw APIError.notFound("pool \(key.name)") }
             return try .json(node.reports.members(of: key.name))
         }

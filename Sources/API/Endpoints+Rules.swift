@@ -7,9 +7,7 @@ import Topology
 
 /// Edits single rules in place, so that clients needn't send the whole chain.
 struct RuleEndpoints {
-    let node: any NodeInterface
-    /// Maximum attempts when changes to one chain conflict.
-    private static let attempts = 16
+    let node: any ReplicatedNode
 
     var all: [Endpoint] { [put, delete] }
 
@@ -78,27 +76,17 @@ struct RuleEndpoints {
 
     /// Edits the latest version of a chain, preserving concurrent changes.
     private static func change(
-        _ call: Call, _ node: any NodeInterface, _ body: (inout Chain) throws(APIError) -> Void
+        _ call: Call, _ node: any ReplicatedNode, _ body: (inout Chain) throws(APIError) -> Void
     ) async throws -> Reply {
         let path = DevicePath(tenant: call.part("tenant"), name: call.part("name"))
         let key = ObjectKey(Chain.kind, path)
         try call.mayWrite(path.tenant)
-        var attempt = 0
-        while true {
-            attempt += 1
-            let state = node.replica.state
-            guard var chain = state.topology.chains[path], let version = state.version(of: key) else {
-                throw APIError.notFound("\(key)")
-            }
+        let written = try await node.write(for: call) { draft in
+            guard var chain = draft.old(key)?.as(Chain.self) else { throw APIError.notFound("\(key)") }
             try body(&chain)
-            do {
-                let revision = try await ObjectEndpoints.submit(
-                    [.put(TopologyObject(chain))], [.revision(key, version.modified)], node)
-                return try .json(
-                    ChangeAnswer(revision: revision, wait: try await ObjectEndpoints.wait(call, revision, node)))
-            } catch let error as APIError where error.type == "conflict" && attempt < attempts {
-                continue
-            }
+            draft.put(TopologyObject(chain))
         }
+        let waited = try await node.wait(for: written.revision, ifWantedBy: call)
+        return try .json(ChangeAnswer(revision: written.revision, wait: waited))
     }
 }

@@ -52,8 +52,6 @@ package protocol NodeInterface: ReplicatedNode {
 extension NodeInterface {
     /// Commits a change of the cluster's own records, such as nodes and keys.
     package func submit(_ operations: [Transaction.Operation], by caller: Caller) async throws {
-        if case .failed(let failure, let problems) = try await replica.submit(operations, caller: caller.author) {
-            throw APIError(failure, problems)
-        }
+        try await replica.write(operations, by: caller.author).get()
     }
 }

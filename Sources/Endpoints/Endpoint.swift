@@ -60,14 +60,6 @@ package struct Endpoint: Sendable {
         }
     }
 
-    /// A second handler, for brief requests without query parameters. It saves them the making and resuming of a task.
-    package struct Shortcut: Sendable {
-        /// Whether a request that has arrived by now can take the shortcut.
-        let isOpen: @Sendable () -> Bool
-        /// Runs on the event loop. Either throws, or calls the completion once.
-        let run: @Sendable (Call, @escaping Completion) throws -> Void
-    }
-
     package var method: Method
     package var path: String
     package var id: String
@@ -81,18 +73,17 @@ package struct Endpoint: Sendable {
     package var problems: [Int]
     /// For a small body.
     package var effort: Effort
-    let shortcut: Shortcut?
     package var handle: @Sendable (Call) async throws -> Reply
 
     package init(
         method: Method, path: String, id: String, tag: String, summary: String, access: Access,
         parameters: [Parameter] = [], body: Body? = nil, answers: [Answer], problems: [Int] = [],
-        effort: Effort = .usual, shortcut: Shortcut? = nil,
+        effort: Effort = .usual,
         handle: @escaping @Sendable (Call) async throws -> Reply
     ) {
         (self.method, self.path, self.id, self.tag, self.summary) = (method, path, id, tag, summary)
         (self.access, self.parameters, self.body, self.answers) = (access, parameters, body, answers)
-        (self.problems, self.effort, self.shortcut, self.handle) = (problems, effort, shortcut, handle)
+        (self.problems, self.effort, self.handle) = (problems, effort, handle)
     }
 }
 

@@ -181,13 +181,8 @@ private final class AcceptedRequest: PendingRequest {
 
     func effort(bytes: Int) -> Effort {
         if bytes > 4096 { return bytes > 64 << 10 ? .long : .usual }
-        return call.query.isEmpty && route.endpoint.shortcut?.isOpen() == true ? .direct : route.endpoint.effort
-    }
-
-    func answer(_ body: ByteBuffer, by finish: @escaping Completion) {
-        do { try route.endpoint.shortcut?.run(try completed(with: body), finish) } catch {
-            finish { [error = APIError(error)] in .error(error) }
-        }
+        // The checks of a tenant's change may walk over all its objects.
+        return route.endpoint.effort == .brief && call.caller.tenant != nil ? .usual : route.endpoint.effort
     }
 
     func answer(_ body: ByteBuffer) async -> Reply {

@@ -185,7 +185,6 @@ final class HTTPConnection: ChannelDuplexHandler {
         self.body = ByteBuffer()
         let executor: ThreadExecutor?
         switch request.effort(bytes: body.readableBytes) {
-        case .direct: return answer(directly: request, body, bound)
         case .brief: executor = self.executor
         case .usual: executor = nil
         case .long: executor = .bulk
@@ -211,24 +210,6 @@ final class HTTPConnection: ChannelDuplexHandler {
                     loop.execute { bound.value.1.close(promise: nil) }
                 }
             })
-    }
-
-    /// Each step queues the next one behind those of other connections. A step that runs for many in a row finds its code in the
-    /// processor's cache.
-    private func answer(
-        directly request: any PendingRequest, _ body: ByteBuffer,
-        _ bound: NIOLoopBound<(HTTPConnection, ChannelHandlerContext)>
-    ) {
-        let loop = bound.eventLoop
-        state = .answering(nil)
-        loop.execute {
-            request.answer(body) { makeReply in
-                loop.execute {
-                    let reply = makeReply()
-                    loop.execute { bound.value.0.write(reply, bound.value.1) }
-                }
-            }
-        }
     }
 
     // MARK: - Writing

@@ -39,19 +39,12 @@ package protocol PendingRequest: AnyObject, Sendable {
     var tooLarge: Reply { get }
     func effort(bytes: Int) -> Effort
     func answer(_ body: ByteBuffer) async -> Reply
-    /// Takes the place of ``answer(_:)`` if the effort is ``Effort/direct``.
-    func answer(_ body: ByteBuffer, by finish: @escaping Completion)
 }
-
-/// Ends a request, from any thread. Its argument runs on the connection's event loop, and returns a reply that isn't a stream.
-package typealias Completion = @Sendable (@escaping @Sendable () -> Reply) -> Void
 
 /// The computing that a request takes. It decides which thread answers.
 package enum Effort: Sendable {
     /// Less than a switch of threads costs: runs on the event loop, and must never block.
     case brief
-    /// Brief, and answered without a task.
-    case direct
     case usual
     case long
     case endless

@@ -6,13 +6,6 @@ import Glibc
 @inlinable
 public func monotonicNanoseconds() -> UInt64 { cl_monotonic_ns() }
 
-/// Processor time that the calling thread has used.
-package func threadProcessorNanoseconds() -> UInt64 {
-    var used = timespec()
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used)
-    return UInt64(used.tv_sec) * 1_000_000_000 + UInt64(used.tv_nsec)
-}
-
 /// Milliseconds since the Unix epoch, by the system's clock, which may be set back.
 public func wallMilliseconds() -> UInt64 {
     var now = timespec()

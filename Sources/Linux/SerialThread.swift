@@ -2,13 +2,11 @@
 import Glibc
 
 /// A thread that runs jobs one after the other. For calls that block and must stay in order, such as those to a disk.
-package final class SerialThread: @unchecked Sendable {  // `lock` guards the variables
+package final class SerialThread: @unchecked Sendable {  // `lock` guards `jobs` and `isEnding`
     private let lock: UnsafeMutablePointer<pthread_mutex_t>
     private let condition: UnsafeMutablePointer<pthread_cond_t>
     private var jobs: [@Sendable () -> Void] = []
     private var isEnding = false
-    /// Whether jobs run, on this thread or by ``runIfIdle(_:)``.
-    private var isBusy = false
 
     /// Starts a thread. It runs until ``finish()``, even if nothing refers to it.
     ///
@@ -36,22 +34,6 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards the va
         pthread_cond_signal(condition)
     }
 
-    /// Runs a job on the caller's thread, unless others run or wait. Later jobs wait for it. Returns whether it ran.
-    package func runIfIdle(_ job: () -> Void) -> Bool {
-        pthread_mutex_lock(lock)
-        let isIdle = jobs.isEmpty && !isBusy && !isEnding
-        if isIdle { isBusy = true }
-        pthread_mutex_unlock(lock)
-        guard isIdle else { return false }
-        job()
-        pthread_mutex_lock(lock)
-        isBusy = false
-        let hasWork = !jobs.isEmpty
-        pthread_mutex_unlock(lock)
-        if hasWork { pthread_cond_signal(condition) }
-        return true
-    }
-
     /// Number of jobs that wait.
     package var backlog: Int {
         pthread_mutex_lock(lock)
@@ -71,23 +53,15 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards the va
     }
 
     private func run() {
-        var batch = takeJobs(afterOthers: false)
-        while !batch.isEmpty {
+        while true {
+            pthread_mutex_lock(lock)
+            while jobs.isEmpty, !isEnding { pthread_cond_wait(condition, lock) }
+            let batch = jobs
+            jobs.removeAll(keepingCapacity: true)
+            let isOver = isEnding && batch.isEmpty
+            pthread_mutex_unlock(lock)
+            if isOver { return }
             for job in batch { job() }
-            // Now, or what the jobs hold would live until the next ones come.
-            batch = []
-            batch = takeJobs(afterOthers: true)
         }
-    }
-
-    /// Waits for jobs. Returns none when the thread is to end.
-    private func takeJobs(afterOthers: Bool) -> [@Sendable () -> Void] {
-        pthread_mutex_lock(lock)
-        defer { pthread_mutex_unlock(lock) }
-        if afterOthers { isBusy = false }
-        while isBusy || jobs.isEmpty && !isEnding { pthread_cond_wait(condition, lock) }
-        isBusy = true
-        defer { jobs = [] }
-        return jobs
     }
 }

@@ -53,6 +53,7 @@ package struct NeutronRequest: Sendable {
                 409, "Conflict", "these resources are a copy of a neutron-server's: send changes to that server")
         }
         let answer = path.count == 2 ? try collection(kind, &session) : try member(kind, path[2], &session)
+        if method != "GET" { try session.checkLimits() }
         try session.cloud.save(to: &edit)
         return answer
     }

@@ -35,12 +35,15 @@ final class ArrivalService: NodeService {
     }
 
     private func move(_ path: PortPath, to place: HostInterface) async throws {
-        let hasMoved = try await context.replica.edit(readsFirst: false) { edit in
-            guard var port = edit.base.ports[path], port.next == place, place.host == context.name else { return false }
+        let outcome = await context.replica.write(from: .local) { draft in
+            guard var port = draft.old(.port(path))?.as(Port.self), port.next == place, place.host == context.name
+            else { return false }
             port.advance()
-            edit.put(port)
+            draft.put(TopologyObject(port))
             return true
         }
+        // Repeating a move whose outcome is unknown does no harm: a port that has moved has no `next`.
+        let hasMoved = try outcome.get().result
         if hasMoved { context.say("\(path) moved here with its machine") }
     }
 }

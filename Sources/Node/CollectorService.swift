@@ -55,10 +55,11 @@ final class CollectorService: NodeService {
 
     private func collect(_ interface: String) async throws {
         let place = HostInterface(host: context.name, interface: interface)
-        let port = try await context.replica.edit { edit in
-            missing(edit.base.port(at: place).map { [$0] } ?? []).isEmpty ? nil : edit.release(place)
+        let outcome = await context.replica.write(from: .confirmed) { draft in
+            draft.edit { missing($0.base.port(at: place).map { [$0] } ?? []).isEmpty ? nil : $0.release(place) }
         }
-        guard let port else { return }
+        // After an unknown outcome the next round finds the port again, or doesn't.
+        guard let port = try outcome.get().result else { return }
         if !Veth.isPresent(interface) { Veth(named: interface)?.remove() }
         context.say("released \(port.path): its interface \(interface) is gone")
     }

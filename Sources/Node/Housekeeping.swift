@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Consensus
+import Endpoints
 import Foundation
 import Founding
 import Linux
@@ -81,13 +82,14 @@ final class Housekeeping: NodeService {
         record.apiAddress = context.identity.apiAddress
         record.certificate = context.certificates.record
         guard record != before, ContinuousClock.now >= nextIntroduction.withLock({ $0 }) else { return }
-        let outcome = try await context.replica.submit([.putNode(record)])
-        if case .failed(_, let problems) = outcome {
+        let outcome = await context.replica.write([.putNode(record)])
+        if case .refused(.rejected(_, let problems)) = outcome {
             let reasons = problems.map { "\($0.reason): \($0.remedy)" }.joined(separator: "; ")
             context.replica.alarm(
                 "introduction", "the cluster refuses to update the record of \(context.name): \(reasons)")
             nextIntroduction.withLock { $0 = .now + Housekeeping.refusalPause }
         } else {
+            try outcome.get()
             context.replica.alarm("introduction", nil)
         }
     }
@@ -225,13 +227,13 @@ final class Housekeeping: NodeService {
                 }
             }
             next.state = .active
-            _ = try await context.replica.submit([.putAuthority(next)])
+            try await context.replica.write([.putAuthority(next)]).get()
             context.say("authority \(next.fingerprint.prefix(16)) signs all new certificates")
         } else if let active = state.activeAuthority,
             let old = state.authorities.values.first(where: { $0.state == .retiring }),
             state.nodes.values.allSatisfy({ $0.certificate.authority == active.fingerprint })
         {
-            _ = try await context.replica.submit([.deleteAuthority(old.fingerprint)])
+            try await context.replica.write([.deleteAuthority(old.fingerprint)]).get()
             context.say("authority \(old.fingerprint.prefix(16)) is no longer trusted")
         }
     }

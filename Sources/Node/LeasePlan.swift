@@ -86,7 +86,10 @@ package struct LeasePlan: Sendable {
         returning[pool, default: []].formUnion(blocks)
     }
 
-    /// Records that blocks could not be returned. Returns the usable blocks, with these among them.
+    /// Blocks whose return has begun, and that the cluster still lists for this node.
+    package var unsettledReturns: Blocks { returning.filter { !$0.value.isEmpty }.mapValues { $0.sorted() } }
+
+    /// Records that the cluster refused to take blocks back. Returns the usable blocks, with these among them.
     package mutating func cancelReturn(of blocks: [UInt32], to pool: String) -> Blocks {
         returning[pool]?.subtract(blocks)
         return usable

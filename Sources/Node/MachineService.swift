@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Endpoints
 import Founding
 import Linux
 import Store
@@ -126,20 +127,23 @@ final class MachineService: NodeService {
 
     /// - Parameter state: the state that the changes are based on. Ports that were modified since aren't overwritten.
     private func submit(_ changes: [Port], _ state: ClusterState) async {
-        let conditions = changes.map { port in
-            Transaction.Precondition.revision(.port(port.path), state.version(of: .port(port.path))?.modified ?? 0)
-        }
         let paths = changes.map(\.path)
-        switch try? await context.replica.submit(changes.map { .put(TopologyObject($0)) }, preconditions: conditions) {
+        let outcome = await context.replica.write(from: .local) { draft in
+            for port in changes {
+                draft.conditions.append(.revision(port.key, state.version(of: port.key)?.modified ?? 0))
+                draft.put(TopologyObject(port))
+            }
+        }
+        switch outcome {
         case .done: forget(paths)
-        case .failed(.conflict, _): look()
-        case .failed where changes.count > 1:
+        case .refused(.rejected(.conflict, _)): look()
+        case .refused(.rejected) where changes.count > 1:
             // One refused port must not stop the others.
             for port in changes { await submit([port], state) }
-        case .failed(_, let problems):
+        case .refused(.rejected(_, let problems)):
             let reason = problems.first.map { "\($0.reason): \($0.remedy)" } ?? "the cluster refuses it"
             forget(paths, (changes[0].mac, "sends as \(changes[0].mac): \(reason)"))
-        case nil:
+        case .refused, .unknown:
             try? await Task.sleep(for: MachineService.pauseWithoutLeader)
             look()
         }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Endpoints
 import Fabric
 import FlowState
 import FlowTables
@@ -189,20 +190,22 @@ final class MonitorService: NodeService {
     /// Submits port changes. Returns `nil` on success, otherwise the reason and whether it is final: a retry would fail, too.
     private func submit(_ changes: [(key: PortPath, value: Port?)]) async -> (text: String, isFinal: Bool)? {
         if changes.isEmpty { return nil }
-        let operations = changes.sorted { $0.key < $1.key }.map { path, port -> Transaction.Operation in
-            port.map { .put(TopologyObject($0)) } ?? .delete(.port(path), cascade: false)
-        }
-        do {
-            switch try await context.replica.submit(operations) {
-            case .done:
-                for case (let path, .exterior(let host, _)?) in changes.map({ ($0.key, $0.value?.attachment) }) {
-                    context.say("members behind router \(path.device) are checked from \(host)")
-                }
-                return nil
-            case .failed(_, let problems):
-                return (problems.first.map { "\($0.object) \($0.reason)" } ?? "it was refused", true)
+        let outcome = await context.replica.write(from: .local) { draft in
+            for (path, port) in changes.sorted(by: { $0.key < $1.key }) {
+                if let port { draft.put(TopologyObject(port)) } else { draft.delete(.port(path)) }
             }
-        } catch { return ("\(error)", false) }
+        }
+        switch outcome {
+        case .done:
+            for case (let path, .exterior(let host, _)?) in changes.map({ ($0.key, $0.value?.attachment) }) {
+                context.say("members behind router \(path.device) are checked from \(host)")
+            }
+            return nil
+        case .refused(.rejected(_, let problems)):
+            return (problems.first.map { "\($0.object) \($0.reason)" } ?? "it was refused", true)
+        case .refused(let refusal): return ("\(refusal.error)", false)
+        case .unknown: return ("\(StoreRefusal.unknownOutcome)", false)
+        }
     }
 
     /// Closes monitors whose router is silent, and retries failed ones when they are due.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Endpoints
 import Linux
 import Store
 import Synchronization
@@ -71,7 +72,7 @@ final class PortLeaser: NodeService {
         let state = context.replica.state
         let hosts = state.topology.hosts.count
         if !demand.isNeeded, !LeasePlan.isAmple(free: free(demand.pool, demand.blocks, state), hosts: hosts) { return }
-        let outcome = try? await context.replica.submit(
+        let outcome = await context.replica.write(
             [.lease(pool: demand.pool, blocks: demand.blocks, count: demand.count, context.replica.id)])
         switch outcome {
         case .done:
@@ -79,14 +80,14 @@ final class PortLeaser: NodeService {
             plan.withLock { $0.noteGrant(of: demand.pool, before: before) }
             follow()
             note(demand.pool, isExhausted: false)
-        case .failed(.refused, _):
+        case .refused(.rejected(.refused, _)):
             use(plan.withLock { $0.noteExhaustion(of: demand.pool) })
             context.agent.notePortsMissing(demand, mayAskAgain: false)
             note(demand.pool, isExhausted: true)
-        case .failed:
+        case .refused(.rejected):
             // The router or this node was removed, or isn't in the cluster's state yet.
             context.agent.notePortsMissing(demand, mayAskAgain: false)
-        case nil:
+        case .refused, .unknown:
             // No leader answers. Retry, and meanwhile use the leased blocks, after a while also those that rest.
             try? await Task.sleep(for: PortLeaser.pause)
             use(plan.withLock { $0.noteSilence(about: demand.pool, now: monotonicNanoseconds()) })
@@ -111,19 +112,27 @@ final class PortLeaser: NodeService {
         )
     }
 
+    private func release(_ blocks: [UInt32], to pool: String) async -> WriteOutcome<Void> {
+        let outcome = await context.replica.write([.release(pool: pool, blocks, context.replica.id)])
+        follow()
+        return outcome
+    }
+
     /// Returns idle blocks periodically.
     private func returnIdle() async {
         while !Task.isCancelled {
             try? await Task.sleep(for: PortLeaser.idleRounds)
             let state = context.replica.state
             use(plan.withLock { $0.endRest(now: monotonicNanoseconds()) })
+            // The outcome of these returns was unknown. Whatever becomes of this attempt, the first may have committed.
+            for (pool, blocks) in plan.withLock({ $0.unsettledReturns }) { _ = await release(blocks, to: pool) }
             for (pool, blocks) in context.agent.takeIdlePorts(isScarce: { free($0, $1, state) == 0 }) {
                 plan.withLock { $0.beginReturn(of: blocks, to: pool) }
-                let outcome = try? await context.replica.submit([.release(pool: pool, blocks, context.replica.id)])
-                if case .done = outcome {
-                    note(pool, isExhausted: false)
-                } else {
-                    use(plan.withLock { $0.cancelReturn(of: blocks, to: pool) })
+                switch await release(blocks, to: pool) {
+                case .done: note(pool, isExhausted: false)
+                case .refused: use(plan.withLock { $0.cancelReturn(of: blocks, to: pool) })
+                // Another host may lease the blocks by now, so they stay unusable.
+                case .unknown: break
                 }
             }
             // A pool without leases can't be exhausted: clear its alarm.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Consensus
+import Endpoints
 import FlowState
 import Foundation
 import Founding
@@ -139,9 +140,9 @@ extension StateService {
         let fingerprint = try keys.make()
         let record = StateKeyRecord(
             number: number, fingerprint: fingerprint, state: isFirst ? .active : .installed, since: wallSeconds())
-        if case .failed(_, let problems) = try await context.replica.submit([.putStateKey(record)], caller: caller) {
-            context.say("warning: flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
-        }
+        let outcome = await context.replica.write([.putStateKey(record)], by: caller)
+        guard case .refused(.rejected(_, let problems)) = outcome else { return try outcome.get().result }
+        context.say("warning: flow state: \(problems.first?.reason ?? "the cluster refused a new secret")")
     }
 
     /// Whether a number may have been used recently. Numbers ascend to 255 before they are reused, so that late datagrams aren't
@@ -158,7 +159,7 @@ extension StateService {
             // The node that made the secret may be gone before others got it. Then delete it after a while.
             guard keys[next.fingerprint] != nil else {
                 guard now - next.since > StateService.patienceSeconds else { return }
-                _ = try await context.replica.submit([.deleteStateKey(next.number)])
+                try await context.replica.write([.deleteStateKey(next.number)]).get()
                 return
             }
             for other in state.nodes.values where other.id != context.replica.id {
@@ -167,11 +168,11 @@ extension StateService {
             }
             // Keep the time of installation: a node that was removed after it may have the secret.
             next.state = .active
-            _ = try await context.replica.submit([.putStateKey(next)])
+            try await context.replica.write([.putStateKey(next)]).get()
             context.say("flow state is encrypted with secret \(next.number) now")
         } else if let old = state.stateKeys.values.first(where: { $0.state == .retiring }) {
             guard now - old.since > StateService.retiringSeconds else { return }
-            _ = try await context.replica.submit([.deleteStateKey(old.number)])
+            try await context.replica.write([.deleteStateKey(old.number)]).get()
         } else if let active = state.stateKeys.values.first(where: { $0.state == .active }),
             await isToBeReplaced(active, state, now)
         {

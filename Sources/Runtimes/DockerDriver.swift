@@ -105,7 +105,7 @@ package struct DockerDriver: Sendable {
     private func requestAddress(_ body: Value) async throws -> InterfaceAddress {
         let (request, network) = try pool(body)
         let wanted = IPAddress(body[at: "Address"].words())
-        return try await node.replica.edit { edit in
+        return try await node.edit(for: nil) { edit in
             let bridge = try edit.base.bridge(named: request.bridge ?? "")
             // The gateway and auxiliary addresses come without a MAC.
             guard let mac = MACAddress(body[at: "Options", "com.docker.network.endpoint.macaddress"].words()) else {
@@ -142,7 +142,7 @@ package struct DockerDriver: Sendable {
 
     private func releaseAddress(_ body: Value) async throws {
         let (bridge, address) = (try pool(body).request.bridge, IPAddress(body[at: "Address"].words()))
-        try await node.replica.edit { edit in
+        try await node.edit(for: nil) { edit in
             for var port in ownPorts(edit.base)
             where port.path.device.description == bridge && port.addresses.contains(where: { $0.address == address }) {
                 if Veth(named: port.interface ?? "")?.isInContainer == true { continue }
@@ -160,7 +160,7 @@ package struct DockerDriver: Sendable {
         let addresses = ["Address", "AddressIPv6"].compactMap {
             try? InterfaceAddress(parsing: body[at: "Interface", $0].words())
         }
-        try await node.replica.edit { edit in
+        try await node.edit(for: nil) { edit in
             let reserved = ownPorts(edit.base).first {
                 $0.mac == mac && Set($0.addresses) == Set(addresses)
                     && $0.interface == Veth(for: Self.owner, "\($0.path.device)", "\($0.mac)").name
@@ -216,7 +216,7 @@ package struct DockerDriver: Sendable {
             network[at: "Containers"].members.first { $0.value[at: "EndpointID"] == body[at: "EndpointID"] }?.value[
                 at: "Name"
             ].word
-        try await node.replica.edit { edit in
+        try await node.edit(for: nil) { edit in
             if let port = edit.base.port(at: place(veth)) { update(port, veth, request, &edit) }
         }
     }

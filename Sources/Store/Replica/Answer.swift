@@ -2,10 +2,8 @@
 import Synchronization
 
 /// The answer to a change.
-package struct Answer: Sendable {
-    package var outcome: Outcome
-    /// The objects as the change left them. Only a convenience: it may be empty although some changed.
-    package var changes: [HistoryEntry.Change] = []
+struct Answer: Sendable {
+    var outcome: Outcome
     /// Whether nothing was done, because the cluster had forgotten the session. The change can be submitted again.
     var needsNewSession = false
 }
@@ -23,7 +21,7 @@ final class AnswerSlot: Sendable {
     private let state = Mutex(State.empty)
 
     /// Sets the receiver, which must not block. Must be called only once.
-    func whenAnswered(_ receiver: @escaping Receiver) {
+    private func whenAnswered(_ receiver: @escaping Receiver) {
         let result = state.withLock { state -> Result<Answer, any Error>? in
             guard case .full(let result) = state else {
                 state = .waiting(receiver)
@@ -35,7 +33,7 @@ final class AnswerSlot: Sendable {
         if let result { receiver(result) }
     }
 
-    /// Waits for the answer, in place of a receiver.
+    /// Waits for the answer. Must be called only once.
     func take() async throws -> Answer {
         try await withCheckedThrowingContinuation { continuation in whenAnswered { continuation.resume(with: $0) } }
     }

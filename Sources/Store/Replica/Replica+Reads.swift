@@ -37,10 +37,9 @@ extension Replica {
     /// state. A leader usually has them already; only a ``barrier(timeout:)`` can tell a follower.
     ///
     /// A leader that was replaced without knowing it yet may still refuse a change by its old state. It can't commit one.
-    package func catchUp() async throws { if !isCaughtUp { try await barrier() } }
-
-    /// Whether ``catchUp()`` would return at once.
-    package var isCaughtUp: Bool { acknowledgedElsewhere.load(ordering: .acquiring) <= stateApplier.applied }
+    package func catchUp() async throws {
+        if acknowledgedElsewhere.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
+    }
 
     /// Sends a request for the waiting barriers, if there is a leader and no request is under way.
     func askForBarriers() {

@@ -12,12 +12,17 @@ struct Submission {
     var bytes: [UInt8]
     var answer: AnswerSlot
     var deadline: NIODeadline
-    /// Whether it was sent to a leader, so that the log may contain it.
-    var isHanded = false
     /// The time of the last attempt.
     var tried: NIODeadline?
-    /// The number of attempts.
+    /// The number of times that it was sent to a leader.
     var tries = 0
+
+    /// Fails it. A refusal promises that nothing changes, so it is for changes that no attempt can have put into a log.
+    ///
+    /// - Parameter isOfLastTry: whether the refusal is a leader's answer to the last attempt.
+    func fail(_ refusal: StoreRefusal, isOfLastTry: Bool = false) {
+        answer.fail(tries > (isOfLastTry ? 1 : 0) ? .unknownOutcome : refusal)
+    }
 }
 
 extension Replica {
@@ -44,24 +49,6 @@ extension Replica {
             if isRepeated || !answer.needsNewSession { return answer.outcome }
             isRepeated = true
         }
-    }
-
-    /// Submits a change without a task. Either throws, or calls `finish` once, on any thread. `finish` must not block.
-    package func submit(
-        _ operations: [Transaction.Operation], preconditions: [Transaction.Precondition],
-        finish: @escaping @Sendable (Result<Answer, any Error>) -> Void
-    ) throws {
-        let (serial, slot, mustRing) = try post(operations, preconditions, Replica.usualTimeout)
-        slot.whenAnswered { [self] result in
-            forget(serial)
-            guard case .success(let answer) = result, answer.needsNewSession else { return finish(result) }
-            Task {
-                do {
-                    finish(.success(Answer(outcome: try await submit(operations, preconditions: preconditions))))
-                } catch { finish(.failure(error)) }
-            }
-        }
-        if mustRing { ring() }
     }
 
     private func ring() { if inbox.withLock({ $0.ring() }) { loop.execute { [self] in gather() } } }
@@ -107,7 +94,6 @@ extension Replica {
         guard var submission = submissions[serial], let leader = raft.status.leader else { return }
         if submission.answer.isAnswered { return submissions[serial] = nil }
         submission.tried = .now()
-        submission.isHanded = true
         submission.tries += 1
         submissions[serial] = submission
         if leader == raft.id {
@@ -152,10 +138,10 @@ extension Replica {
                     submission.answer.fail(StoreRefusal.busy)
                 case .unsupportedCommand, .forbidden:
                     submissions[serial] = nil
-                    submission.answer.fail(Replica.refusal(refusal))
+                    submission.fail(Replica.refusal(refusal), isOfLastTry: true)
                 case .stopped where raft.status.leader == nil || raft.status.leader == raft.id:
                     submissions[serial] = nil
-                    submission.answer.fail(StoreRefusal.stopped(stopReason ?? "it stopped"))
+                    submission.fail(.stopped(stopReason ?? "it stopped"), isOfLastTry: true)
                 default:
                     // This attempt didn't reach the log, but an earlier one may have.
                     submission.tried = .now() - Replica.patience + .milliseconds(100)
@@ -196,7 +182,7 @@ extension Replica {
                 submissions[serial] = nil
             } else if now >= submission.deadline {
                 submissions[serial] = nil
-                submission.answer.fail(submission.isHanded ? .unknownOutcome : .noQuorum(whyNoLeader))
+                submission.fail(.noQuorum(whyNoLeader))
             } else if submission.tried.map({ now - $0 > Replica.patience }) ?? false {
                 sendToLeader(serial)
             }
@@ -229,7 +215,7 @@ extension Replica {
                 }
                 serials.note(session.client, isExpired: false)
                 if let slot = serials.end(session.serial) {
-                    ready.append((slot, Answer(outcome: outcome, changes: one.objects)))
+                    ready.append((slot, Answer(outcome: outcome)))
                 }
             }
         }
@@ -248,7 +234,7 @@ extension Replica {
     /// Fails everything that waits.
     func failWaiting(_ refusal: StoreRefusal) {
         for submission in submissions.values + inbox.withLock({ $0.take() }) {
-            submission.answer.fail(refusal)
+            submission.fail(refusal)
         }
         abandonRead()
         for barrier in waitingBarriers + readable.map(\.barrier) {

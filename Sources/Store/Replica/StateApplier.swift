@@ -83,32 +83,12 @@ final class StateApplier: Sendable {
     var knownDigests: [(index: LogIndex, digest: StateDigest)] { digests.withLock { $0 } }
 
     /// Applies entries. Those that arrive while the thread is busy are applied together.
-    ///
-    /// The caller applies a single ``briefChange(in:)`` itself: that saves its client the time of waking the thread.
     func apply(_ entries: [Entry]) {
-        if entries.count == 1, let command = briefChange(in: entries[0]),
-            thread.runIfIdle({ applyNow(entries, decoded: command) })
-        {
-            return
-        }
         let isFirst = waiting.withLock { waiting in
             defer { waiting += entries }
             return waiting.isEmpty
         }
         if isFirst { thread.add { [self] in applyWaiting() } }
-    }
-
-    /// Ports up to which a walk over all of them, as for a duplicate address, takes a few milliseconds at most.
-    private static let fewPorts = 2048
-
-    /// The command of an entry that only puts a machine's port, in a small topology. That usually takes 20 µs.
-    private func briefChange(in entry: Entry) -> Transaction? {
-        guard entry.size < 1024, case .command(let bytes) = entry.content,
-            let command = try? Transaction(decoding: bytes), command.operations.count == 1,
-            case .put(let object) = command.operations[0], let port = object.as(Port.self), port.kind == .bridge,
-            port.peer == nil, current.withLockIfAvailable({ $0.topology.ports.count <= StateApplier.fewPorts }) == true
-        else { return nil }
-        return command
     }
 
     /// Size in bytes from which applying an entry takes milliseconds.
@@ -136,18 +116,15 @@ final class StateApplier: Sendable {
         if store.dirty.objects.count > StateApplier.dirtyLimit { flush() }
     }
 
-    /// - Parameter decoded: the command of the only entry, if the caller has it.
-    private func applyNow(_ entries: [Entry], decoded: Transaction? = nil) {
+    private func applyNow(_ entries: [Entry]) {
         guard !entries.isEmpty, let outlets = outlets.withLock({ $0 }) else { return }
         var applied: [Applied] = []
         applied.reserveCapacity(entries.count)
         var changes: [HistoryEntry] = []
         for entry in entries {
             do throws(MalformedBytes) {
-                var command = decoded
-                if case nil = command, case .command(let bytes) = entry.content {
-                    command = try Transaction(decoding: bytes)
-                }
+                var command: Transaction?
+                if case .command(let bytes) = entry.content { command = try Transaction(decoding: bytes) }
                 let result = try update(isLong: entry.size > StateApplier.longEntry || command?.changesDevice == true) {
                     state throws(MalformedBytes) in
                     let result = try state.apply(entry, decoded: command)

@@ -174,13 +174,16 @@ extension ClusterState {
     }
 
     private mutating func attempt(_ transaction: Transaction, at index: LogIndex, _ change: inout Change) -> Outcome? {
-        for condition in transaction.preconditions {
-            if let failure = check(condition) { return failure }
-        }
+        if let problems = unmet(transaction.preconditions) { return .failed(.conflict, problems) }
         for operation in transaction.operations {
             if let failure = perform(operation, transaction.time, &change) { return failure }
         }
         guard !change.objects.all.isEmpty else { return nil }
+        for case .atMost(let most, let limit, let tenant) in transaction.preconditions
+        where topology.usage(limit, of: tenant) > most {
+            let reason = "the limit \(limit.rawValue) was reached meanwhile"
+            return .failed(.conflict, [Problem("tenant \(tenant)", reason, remedy: "decide again")])
+        }
         let difference = TopologyDifference(change.objects.all)
         let problems = topology.problems(after: difference)
         return problems.isEmpty ? nil : .failed(.invalid, Array(problems.prefix(ClusterState.problemLimit)))
@@ -220,17 +223,22 @@ extension ClusterState {
         applied.rows.append(key)
     }
 
-    private func check(_ condition: Transaction.Precondition) -> Outcome? {
+    /// The problem of the first condition on revisions that doesn't hold; `nil` if all do.
+    package func unmet(_ conditions: [Transaction.Precondition]) -> [Problem]? {
+        for condition in conditions {
+            if let problem = problem(of: condition) { return [problem] }
+        }
+        return nil
+    }
+
+    private func problem(of condition: Transaction.Precondition) -> Problem? {
         switch condition {
+        case .atMost: return nil
         case .topology(let revision):
             if revision == topology.revision { return nil }
-            return .failed(
-                .conflict,
-                [
-                    Problem(
-                        "the topology", "was changed at revision \(topology.revision), after \(revision)",
-                        remedy: "read it again, then decide again")
-                ])
+            return Problem(
+                "the topology", "was changed at revision \(topology.revision), after \(revision)",
+                remedy: "read it again, then decide again")
         case .revision(let key, let revision):
             let found = versions[key]?.version.modified ?? 0
             if found == revision { return nil }
@@ -240,7 +248,7 @@ extension ClusterState {
                 case (_, 0): "exists already, since revision \(found)"
                 default: "was changed at revision \(found), after \(revision)"
                 }
-            return .failed(.conflict, [Problem(key.name, reason, remedy: "read it again, then decide again")])
+            return Problem(key.name, reason, remedy: "read it again, then decide again")
         }
     }
 

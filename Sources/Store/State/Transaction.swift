@@ -35,6 +35,7 @@ package struct Transaction: Sendable, Equatable {
     package var format: UInt8 {
         var format = caller == nil ? Transaction.firstFormat : Transaction.callerFormat
         for case .revision(let key, _) in preconditions { format = max(format, key.kind.since) }
+        for case .atMost in preconditions { format = max(format, TenantDefaults.kind.since) }
         for operation in operations { format = max(format, operation.format) }
         return format
     }
@@ -93,6 +94,8 @@ package struct Transaction: Sendable, Equatable {
         case revision(ObjectKey, UInt64)
         /// The topology hasn't changed since this revision.
         case topology(UInt64)
+        /// After the operations, the tenant's ``Topology/usage(_:of:)`` doesn't exceed the number.
+        case atMost(UInt32, TenantSettings.Limit, tenant: String)
     }
 
     /// A single step of a transaction. Large cases are indirect, so that the frequent `put` is cheap to copy.
@@ -177,6 +180,11 @@ extension Transaction {
             case .topology(let revision):
                 out.number(UInt8(2))
                 out.count(revision)
+            case .atMost(let most, let limit, let tenant):
+                out.number(UInt8(3))
+                out.number(most)
+                out.text(limit.rawValue)
+                out.text(tenant)
             }
         }
         out.count(operations.count)
@@ -202,6 +210,12 @@ extension Transaction {
             switch try reader.number(UInt8.self) {
             case 1: preconditions.append(.revision(try ObjectKey(from: &reader), try reader.longCount()))
             case 2: preconditions.append(.topology(try reader.longCount()))
+            case 3:
+                let most: UInt32 = try reader.number()
+                guard let limit = TenantSettings.Limit(rawValue: try reader.text()) else {
+                    throw MalformedBytes("a limit that a later version wrote")
+                }
+                preconditions.append(.atMost(most, limit, tenant: try reader.text()))
             case let code: throw MalformedBytes("a precondition of kind \(code), which a later version wrote")
             }
         }

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+import Store
+import Topology
+
+/// The limits of objects, for changes by a tenant's own keys.
+extension Draft {
+    /// Refuses a change that takes a tenant beyond a limit, or further beyond it. The log checks the limits that the change
+    /// keeps once more, so that concurrent changes can't exceed them together.
+    mutating func bound(byLimitsOf tenant: String) throws(APIError) {
+        let written = changed.filter { $0.value != nil }.keys
+        if let most = topology.limit(.objectsPerChange, of: tenant), written.count > most {
+            throw .overLimit(.objectsPerChange, of: tenant, written.count, most, "split the change")
+        }
+        let affected = Set(written.flatMap { Self.limits(of: $0.kind, isNew: topology[$0] == nil) })
+        var after: Topology?
+        for limit in TenantSettings.Limit.allCases where affected.contains(limit) {
+            guard let most = topology.limit(limit, of: tenant) else { continue }
+            let result = after ?? applied(to: topology)
+            after = result
+            let usage = result.usage(limit, of: tenant)
+            if usage <= most {
+                bounds.append(.atMost(most, limit, tenant: tenant))
+            } else if usage > topology.usage(limit, of: tenant) {
+                throw .overLimit(limit, of: tenant, usage, most, "delete some")
+            }
+        }
+    }
+
+    /// The limits that writing an object may use more of.
+    private static func limits(of kind: ObjectKind, isNew: Bool) -> [TenantSettings.Limit] {
+        switch kind {
+        case Port.kind: isNew ? [.ports] : []
+        case Bridge.kind: [.bridges, .entries]
+        case Router.kind: [.routers, .entries, .healthChecks, .floatingAddresses]
+        case Pool.kind: [.pools, .entries, .healthChecks]
+        case Chain.kind: [.chains, .entries]
+        case PortGroup.kind, AddressGroup.kind, SecurityGroup.kind: [.groups, .entries]
+        default: []
+        }
+    }
+}
+
+extension APIError {
+    fileprivate static func overLimit(
+        _ limit: TenantSettings.Limit, of tenant: String, _ usage: Int, _ most: UInt32, _ remedy: String
+    ) -> APIError {
+        let problem = Problem(
+            "tenant \(tenant)", "the limit \(limit.rawValue) is \(most), and this change needs \(usage)",
+            remedy: "\(remedy), or ask an operator to raise it in limits of the tenant")
+        return APIError(409, "over-limit", "Over a limit", "\(problem.object): \(problem.reason)", problems: [problem])
+    }
+}

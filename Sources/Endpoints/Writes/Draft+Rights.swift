@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+import Machines
+import Topology
+import Wire
+
+/// The rights of callers to a change. Rules that need only one object are declared with its type: see
+/// ``TopologyObject/reservedChange(from:)``.
+extension Draft {
+    /// Checks all that the log doesn't. The log's own checks can't grow, because nodes of all versions must decide alike.
+    mutating func check(for call: Call) throws(APIError) {
+        let keys = changed.keys.sorted()
+        for key in keys { try call.mayWrite(key.tenant) }
+        guard let tenant = call.caller.tenant else {
+            for key in keys { try refuseHiddenSecret(key) }
+            return try refuseContestedAddresses(hidesOthers: false)
+        }
+        for key in keys {
+            guard let change = reservedChange(of: key) else { continue }
+            throw APIError(
+                403, "forbidden", "Permission denied",
+                "\(call.caller.name) may not change \(change) of \(key): leave it as selvage export shows it, "
+                    + "or ask an operator")
+        }
+        try refuseUngrantedAddresses(call.caller)
+        try refuseContestedAddresses(hidesOthers: true)
+        try bound(byLimitsOf: tenant)
+    }
+
+    private mutating func refuseHiddenSecret(_ key: ObjectKey) throws(APIError) {
+        guard let secret = new(key)?.hiddenSecret, old(key)?.hiddenSecret == nil else { return }
+        throw .invalid(
+            key.label, "\(secret) is hidden, as in the export of a tenant or viewer",
+            "write the real one, or export as an operator")
+    }
+
+    private mutating func reservedChange(of key: ObjectKey) -> String? {
+        let before = old(key)
+        // The addresses of a leg become routes of its host.
+        if before?.as(Port.self)?.owner == HostLeg.owner { return "the host's attachment" }
+        guard let after = new(key) else { return before?.reservedDeletion }
+        if let change = after.reservedChange(from: before) { return change }
+        return bypassesVLANs(after, before) ? "frames for a port whose VLANs an operator has set" : nil
+    }
+
+    /// Whether a new mirror or service sends to a bound port in VLANs that it doesn't carry. Their frames keep the tags that
+    /// machines gave them, or get the service's, whatever the port's own settings are.
+    private mutating func bypassesVLANs(_ after: TopologyObject, _ before: TopologyObject?) -> Bool {
+        if var mirror = after.as(Mirror.self), let target = mirror.target.port {
+            let old = before?.as(Mirror.self)
+            mirror.isEnabled = old?.isEnabled ?? true
+            return mirror != old && !carries(tag: nil, at: target)
+        }
+        let known = before?.as(Port.self)?.services ?? []
+        return (after.as(Port.self)?.services ?? []).contains { hop in
+            !known.contains(where: hop.isSameService)
+                && !hop.ports.allSatisfy { carries(tag: hop.vlan == 0 ? nil : hop.vlan, at: $0) }
+        }
+    }
+
+    /// - Parameter tag: `nil` stands for frames with any tag or none.
+    private mutating func carries(tag: UInt16?, at path: PortPath) -> Bool {
+        guard let port = new(.port(path))?.as(Port.self), port.binding != nil else { return true }
+        switch port.vlan {
+        // A bridge without VLANs passes tags on, so such a port has no bound.
+        case .access(let vlan): return vlan == 0
+        case .trunk(let allowed, let native):
+            guard let tag else { return allowed == nil && native != nil }
+            return allowed?.contains(tag) ?? true
+        }
+    }
+}
+
+extension Draft {
+    /// Deletes an object for a caller, together with the cluster's ports for health checks on it.
+    package mutating func delete(_ key: ObjectKey, cascade: Bool, for caller: Caller) {
+        // A tenant's rights are checked for each dependent, so each must be named and pinned.
+        if cascade, caller.tenant != nil {
+            let made = operations.compactMap { if case .put(let object) = $0 { object.as(Port.self) } else { nil } }
+                .filter { key.kind.layout == .devices && $0.path.device == key.path }.map(\.key)
+            let dependents = Set(topology.cascade(of: key) + made).subtracting([key])
+            for dependent in dependents.sorted() where new(dependent) != nil { delete(dependent) }
+        } else if !cascade || key.kind.layout != .devices {
+            for monitor in topology.monitors(on: key) where new(monitor) != nil { delete(monitor) }
+        }
+        delete(key, cascade: cascade && caller.tenant == nil)
+    }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+import Machines
+import Store
+import Topology
+
+/// The changes of clients.
+extension ReplicatedNode {
+    /// Writes objects that a client has sent, if the client may. The checks look at the change as a whole, so they are the
+    /// same for single objects, transactions and manifests.
+    package func write<Result>(
+        for call: Call, from freshness: Freshness = .caughtUp, _ plan: (inout Draft) throws -> Result
+    ) async throws -> (result: Result, revision: UInt64) {
+        var changed: [ObjectKey: TopologyObject?] = [:]
+        let outcome = await replica.write(by: call.caller.author, from: freshness, vet: bindingProblems) { draft in
+            try call.confirmCaller()
+            let result = try plan(&draft)
+            try draft.check(for: call)
+            changed = draft.changed
+            return result
+        }
+        if case .refused(.rejected(.invalid, let problems)) = outcome, let tenant = call.caller.tenant {
+            throw APIError(.invalid, replica.state.topology.problems(problems, of: changed, asSeenBy: tenant))
+        }
+        return try outcome.get()
+    }
+
+    /// Writes what a planner derives from a request. The planner checks the caller's rights.
+    ///
+    /// - Parameter call: `nil` for a request that the node has made up.
+    @discardableResult
+    package func edit<Result>(for call: Call?, _ plan: (inout TopologyEdit) throws -> Result) async throws -> Result {
+        try await replica.write(by: call?.caller.author, from: .confirmed, vet: bindingProblems) { draft in
+            try call?.confirmCaller()
+            return try draft.edit(plan)
+        }
+        .get().result
+    }
+
+    /// The state to answer a read from.
+    package func state(for call: Call) async throws -> ClusterState {
+        if try !call.flag("stale") { try await replica.barrier() }
+        try call.confirmCaller()
+        return replica.state
+    }
+
+    /// Waits for the nodes, if the call wants that.
+    package func wait(for revision: UInt64, ifWantedBy call: Call) async throws -> WaitAnswer? {
+        guard try call.flag("wait") else { return nil }
+        let seconds = try call.number("waitSeconds", 1...300) ?? 10
+        return await wait(for: revision, seconds: Double(seconds))
+    }
+}
+
+extension Call {
+    /// Checks the credential again. A node that lags admits a key that was deleted on another; once caught up, it knows.
+    fileprivate func confirmCaller() throws(APIError) {
+        guard isStillKnown() else { throw .credentialEnded }
+    }
+}
+
+extension Topology {
+    /// The problems of a rejected change, without those that a tenant couldn't find in its own view.
+    fileprivate func problems(
+        _ all: [Problem], of changed: [ObjectKey: TopologyObject?], asSeenBy tenant: String
+    ) -> [Problem] {
+        let before = view(of: tenant)
+        var after = before
+        for (key, object) in changed { after[key] = object }
+        var own = after.problems(after: TopologyDifference(from: before, to: after))
+        // The log reports this before all else, and names only the object itself.
+        let rivals = changed.keys.filter { after.rival(of: $0) != nil }.map(\.name)
+        own += all.filter { rivals.contains($0.object) }
+        let visible = all.filter(own.contains)
+        if !visible.isEmpty { return visible }
+        return [
+            Problem(
+                "another tenant", "uses something that this changes, or has one of its addresses",
+                remedy: "ask an operator, who sees the details")
+        ]
+    }
+}
