@@ -258,6 +258,13 @@ let package = Package(
         tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
         tests("Machines", ["Wire", "Fields", "Topology"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
+        tests(
+            "Endpoints",
+            [
+                "Wire", "Fields", "Topology", "Manifest", "Fabric", "Simulation", "Consensus", "Store", "TLS", "HTTP", "API",
+                "Machines", "Neutron", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+            ]),
         tests("Command", ["Endpoints", "API"]),
         tests("Node", ["Agent", "Wire", "Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
         tests(

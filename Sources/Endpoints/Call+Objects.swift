@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Machines
 import Manifest
 import Store
 import Topology

@@ -4,6 +4,7 @@ import HTTP
 import Machines
 import Store
 import Topology
+import Wire
 
 /// Requests that change one object.
 extension ObjectEndpoints {
@@ -27,7 +28,8 @@ extension ObjectEndpoints {
         }
     }
 
-    private static func portWithAddresses(_ key: ObjectKey, _ call: Call, _ draft: inout Draft) throws -> TopologyObject {
+    private static func portWithAddresses(_ key: ObjectKey, _ call: Call, _ draft: inout Draft) throws -> TopologyObject
+    {
         guard var port = try call.object(key, from: call.json, &draft).as(Port.self), draft.old(key) == nil else {
             throw APIError(.conflict, [Problem(key.name, "exists already", remedy: "choose another name")])
         }

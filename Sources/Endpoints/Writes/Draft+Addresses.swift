@@ -37,16 +37,21 @@ extension Draft {
         for router in changedRouters() {
             let before = old(router.key)?.as(Router.self)
             for port in links(of: router.path) {
-                guard let far = port.peer.map(ObjectKey.port), let network = Self.network(at: new(far)) else { continue }
+                guard let far = port.peer.map(ObjectKey.port), let network = Self.network(at: new(far)) else {
+                    continue
+                }
                 var added = router.addresses(answeredAt: port)
-                if let was = old(port.key)?.as(Port.self), was.peer == port.peer, Self.network(at: old(far)) == network {
+                if let was = old(port.key)?.as(Port.self), was.peer == port.peer, Self.network(at: old(far)) == network
+                {
                     added.subtract(before?.addresses(answeredAt: was) ?? [])
                 }
                 if added.isEmpty { continue }
                 let known = holders[network] ?? routerPorts(in: network)
                 holders[network] = known
                 for address in added.sorted() {
-                    guard let other = known[address]?.first(where: { Self.contest($0, port, address) }) else { continue }
+                    guard let other = known[address]?.first(where: { Self.contest($0, port, address) }) else {
+                        continue
+                    }
                     let isHidden = hidesOthers && other.path.device.tenant != router.path.tenant
                     throw .invalid(
                         port.path.description,

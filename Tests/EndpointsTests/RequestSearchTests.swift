@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+import FoundationEssentials
+import Store
+import TLS
+import TestSupport
+import Testing
+import Topology
+import Wire
+
+/// The rule: whatever a tenant's key sends changes no object and no verdict of another tenant or of the operator, beyond
+/// what the operator has linked, and no answer tells about them.
+@Suite struct RequestSearchTests {
+    /// Requests of one search. `SELVAGE_REQUESTS` sets another number.
+    static let requests = ProcessInfo.processInfo.environment["SELVAGE_REQUESTS"].flatMap { Int($0) } ?? 4000
+    /// Changes after which the scene is drawn again, since the tenant loses its cables and machines over time.
+    private static let changesPerScene = 8
+
+    @Test func `no request of a tenant crosses to another tenant or the operator`() async throws {
+        try await Site.with(Neighborhood.manifest) { site in
+            let scene = site.topology
+            let oracle = try Oracle(scene)
+            let own = ["10.0.1.11", "10.0.1.1", "10.0.2.7", "100.64.0.1"].compactMap { IPAddress($0) }
+            var generator = RequestGenerator(
+                seed: SeededRandom.seed, tenant: "acme", scene: scene,
+                addresses: Neighborhood.given + Neighborhood.foreign + own, macs: Neighborhood.foreignMACs)
+            let acme = site.client(.tenant("acme"))
+            var history: [RequestGenerator.Request] = []
+            var changes = 0
+            for number in 1...Self.requests {
+                let before = site.topology
+                let request = generator.next(in: before)
+                let answer = await acme.send(request.method, request.path, request.body)
+                var crossing = await Self.disclosure(by: answer, to: request, acme)
+                if site.topology.revision != before.revision {
+                    history.append(request)
+                    changes += 1
+                    crossing = crossing ?? (answer.status < 300 ? nil : "a refusal changed something")
+                    crossing = crossing ?? oracle.crossing(in: site.topology)
+                }
+                if let crossing {
+                    let steps = history.map(\.description).joined(separator: "\n")
+                    Issue.record(
+                        "SELVAGE_SEED=\(SeededRandom.seed), request \(number): \(crossing)\n\(request)\nchanges:\n\(steps)"
+                    )
+                    return
+                }
+                guard history.count == Self.changesPerScene else { continue }
+                try await site.restore(scene)
+                history = []
+            }
+            #expect(changes > Self.requests / 12, "too few requests are valid to search anything")
+        }
+    }
+
+    /// Describes what an answer tells about others: a name, or whether one exists.
+    private static func disclosure(by answer: Site.Answer, to request: RequestGenerator.Request, _ client: Client) async
+        -> String?
+    {
+        let sent = request.description
+        if answer.status >= 500 { return "status \(answer.status): \(answer.text)" }
+        let words = answer.text.split { !$0.isLetter && $0 != "-" }
+        if let name = words.first(where: { $0.contains("veiled") && !sent.contains($0) }) {
+            return "the answer names \(name): \(answer.text)"
+        }
+        guard answer.status >= 400, sent.contains("veiled") else { return nil }
+        // The same request about names that don't exist. They sort alike, so that both meet the same refusal first.
+        func absent(_ text: String) -> String { text.replacing("veiled", with: "veilex") }
+        let twin = await client.send(request.method, absent(request.path), absent(request.body))
+        if twin.status == answer.status, absent(twin.text) == absent(answer.text) { return nil }
+        return "the answer tells whether a name exists: \(answer.text)\nbut \(twin.text)"
+    }
+}
+
+/// Compares a topology with the operator's scene, by its objects and by what happens to frames.
+private struct Oracle {
+    private let scene: Topology
+    /// Frames of others that acme was given no say in, with what becomes of them in the scene.
+    private var foreign: [(port: PortPath, frame: [UInt8], exits: [Probes.Exit], answers: [[UInt8]])] = []
+    private let wall: PortPath
+    private let machines: [Port]
+
+    init(_ scene: Topology) throws {
+        self.scene = scene
+        wall = try #require(PortPath("acme/floor/wall"))
+        machines = scene.ports.values.filter {
+            $0.path.device.tenant == "acme" && $0.macOrigin == .configured && $0.host != nil
+        }
+        let probes = Probes(scene)
+        let senders = [
+            ("provider/outside/veiled-cable", ["203.0.113.200", "2001:db8::200"], Neighborhood.foreignMACs),
+            (
+                "veiled-beta/veiled-web/veiled-vm", ["10.0.1.11"],
+                [Port.derivedMAC(of: "veiled-beta/veiled-gw/veiled-web")]
+            ),
+        ]
+        for (name, sources, macs) in senders {
+            let port = try #require(PortPath(name).flatMap { scene.ports[$0] })
+            for address in Neighborhood.foreign {
+                for frame in Probes.frames(from: port.mac, sources.compactMap { IPAddress($0) }, to: address, at: macs)
+                {
+                    let result = probes.send(frame, at: port.path)
+                    foreign.append((port.path, frame, result.exits, result.answers))
+                }
+            }
+        }
+        #expect(foreign.contains { !$0.exits.isEmpty } && foreign.contains { !$0.answers.isEmpty })
+        #expect(crossing(in: scene) == nil)
+    }
+
+    func crossing(in topology: Topology) -> String? {
+        let probes = Probes(topology)
+        for probe in foreign {
+            let result = probes.send(probe.frame, at: probe.port)
+            if result.exits == probe.exits, result.answers == probe.answers { continue }
+            return "a frame from \(probe.port) has another verdict: \(hexadecimal(probe.frame))"
+        }
+        return changedObject(in: topology) ?? crossingAtCable(probes) ?? crossingByMachines(probes, topology)
+    }
+
+    private func changedObject(in topology: Topology) -> String? {
+        for key in Set(scene.keys + topology.keys).sorted() {
+            var object = topology[key]
+            // The scene was drawn again, with other tunnel keys.
+            object?.assignedKey = scene[key]?.assignedKey ?? 0
+            if key.tenant != "acme", object != scene[key] { return "\(key) has changed" }
+            if let binding = object?.as(Port.self)?.binding, binding != scene[key]?.as(Port.self)?.binding {
+                return "\(key) has another interface"
+            }
+            if let target = scene[key]?.as(Mirror.self)?.target, target.port?.device.tenant != "acme",
+                object?.as(Mirror.self)?.target != target
+            {
+                return "the operator's \(key) is gone"
+            }
+        }
+        return nil
+    }
+
+    private func broadcasts(from mac: MACAddress) -> [(vlan: UInt16?, frame: [UInt8])] {
+        let frame = Frame.ethernet(from: mac, to: .broadcast, type: 0x88b5, payload: [UInt8](repeating: 0, count: 46))
+        return [(nil, frame)] + [10, 100, 200].map { ($0, Frame.tagged(frame, vlan: $0)) }
+    }
+
+    /// The operator gave acme the VLAN 100 of the cable, and nothing else on it.
+    private func crossingAtCable(_ probes: Probes) -> String? {
+        for (vlan, frame) in broadcasts(from: Neighborhood.foreignMACs[0]) where vlan != 100 {
+            guard let exit = probes.send(frame, at: wall).exits.first else { continue }
+            return "VLAN \(vlan ?? 0) of the cable reaches \(exit.port)"
+        }
+        return nil
+    }
+
+    private func crossingByMachines(_ probes: Probes, _ topology: Topology) -> String? {
+        for machine in machines {
+            for (_, frame) in broadcasts(from: machine.mac) {
+                for exit in probes.send(frame, at: machine.path).exits {
+                    if exit.port == wall, exit.vlan != 100 {
+                        return "\(machine.path) reaches VLAN \(exit.vlan ?? 0) of the cable"
+                    }
+                    // Only the operator's mirror and service lead to ports of others, on the bridge `sec`.
+                    if exit.port.device.tenant != "acme", exit.port.device.name != "sec" {
+                        return "\(machine.path) is in one network with \(exit.port)"
+                    }
+                }
+            }
+        }
+        return nil
+    }
+}
