@@ -51,7 +51,8 @@ def run(case, *arguments):
         case(*arguments)
         results.append(True)
         print(f"ok      {case.__doc__}", flush=True)
-    except (AssertionError, Refused, OSError, LookupError, http.client.HTTPException) as error:
+    except (AssertionError, Refused, OSError, LookupError, StopIteration, http.client.HTTPException,
+            subprocess.SubprocessError) as error:
         results.append(False)
         print(f"FAILED  {case.__doc__}\n        {type(error).__name__}: {str(error)[:400]}", flush=True)
 
@@ -419,11 +420,8 @@ def old_command_saves(c, command):
     fails(lambda: old.run("cluster", "snapshot", "restore", file, *old.place("r0")))
     # With a name, it can't be kept from writing the files of an empty cluster. That must not run.
     old.run("cluster", "snapshot", "restore", file, "--cluster", "named", *old.place("r2"))
-    old.start("r2", wait=False)
-    try:
-        wait_for(lambda: old.processes["r2"].poll(), 30, "the end of the empty cluster's node")
-    finally:
-        old.stop()
+    node = [command, "node", "--data", old.data("r2"), "--socket", old.socket("r2"), "--datapath", "userspace"]
+    assert subprocess.run(node, capture_output=True, timeout=30, check=False).returncode != 0
     old.binary = c.binary
     old.run("cluster", "snapshot", "restore", file, *old.place("r1"))
     try:
