@@ -160,8 +160,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         }
     }
 
-    /// Decides a packet that arrived by tunnel, and installs the flow. The underlay is trusted: a forged tunnel source can reach
-    /// every virtual network.
+    /// Decides a packet that arrived by tunnel, and installs the flow. The datapath has checked that its source is a host.
     func decideArrival(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> [Action] {
         counters.simulated &+= 1
         simulator.simulateArrival(

@@ -11,7 +11,9 @@ extension Fabric {
         let record = ports[Int(port.value)]
         guard record.macSource != .configured else { return nil }
         let source = key.etherSource
-        guard !source.isGroup, source != .zero, !key.hasVLAN else { return nil }
+        guard !source.isGroup, source != .zero else { return nil }
+        // A machine in a group must not keep its choice of MACs by tagging all that it sends.
+        guard !key.hasVLAN || record.sentChain >= 0 else { return nil }
         if record.macSource == .awaited {
             // The machine may also send from its allowed MACs. These don't identify it.
             let isAllowed = (0..<Int(record.allowedCount)).contains {
@@ -39,5 +41,13 @@ extension FlowKey {
             sourcePort == UInt16(ICMPv6.neighborAdvertisement)
         else { return nil }
         return ndTarget
+    }
+}
+
+extension IPv6Address {
+    /// The MAC that a link-local address is made of; `nil`: it is another kind of address.
+    package var embeddedMAC: MACAddress? {
+        let mac = MACAddress(bits: (low >> 40 ^ 0x02_0000) << 24 | low & 0xff_ffff)
+        return self == .linkLocal(for: mac) ? mac : nil
     }
 }

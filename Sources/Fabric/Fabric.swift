@@ -116,6 +116,11 @@ extension Fabric {
     }
     @inline(never) package func carries(_ port: PortRecord, _ vlan: UInt16) -> Bool { tables.carries(port, vlan) }
 
+    /// Whether a bound port of a bridge has the address and is in a security group.
+    @inline(never) package func isGuarded(_ address: IPAddress, on bridge: Int32) -> Bool {
+        tables.isGuarded(bridge, address)
+    }
+
     /// The bridge port that leads to a declared MAC; -1: the topology doesn't declare the MAC.
     @inline(__always)
     package func station(bridge: Int32, vlan: UInt16, mac: MACAddress) -> Int32 { tables.station(bridge, vlan, mac) }

@@ -83,6 +83,11 @@ package struct PortRecord: Sendable {
     package var isInSegment = false
     /// Whether it has servers in ``FabricTables/dhcpServers``.
     package var relaysDHCP = false
+    package var side = PortSide.machine
+    /// Whether it is a router's port that is linked to a ``SharedBridge`` of others.
+    package var isGuest = false
+    /// Whether it is a router's port that is linked to another tenant's device, and has no default route.
+    package var checksSources = false
     package var tag: Tag
     package var tenant: Tag
 
@@ -107,6 +112,10 @@ package struct BridgeRecord: Sendable {
     package var isVLANAware: Bool
     /// Whether multicast is forwarded only to ports that joined the group.
     package var snoopsMulticast = false
+    /// Whether any port is in a security group.
+    package var hasGuardedPorts = false
+    /// The greatest side among the ports of other hosts that get floods under ``floodKey``.
+    package var floodSide = PortSide.machine
     /// The tunnel key under which each other host gets one copy of a flood, however many ports it has there.
     package var floodKey: UInt32
     package var floodPortStart: Int32

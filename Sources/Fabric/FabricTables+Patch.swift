@@ -142,6 +142,7 @@ extension FabricTables {
         daemonPeers[index] = nil
         dhcpServers[index] = nil
         segments.remove(index)
+        tunnelEnds.set(nil, of: index)
         ports[Int(index)] = .none
         freePorts.append(index)
     }
@@ -154,7 +155,8 @@ extension FabricTables {
         bridges[Int(index)].floodPortCount = 0
         bridges[Int(index)].floodHostCount = 0
         linksOfBridge[index] = nil
-        responders[index] = nil
+        removeResponders(index)
+        sharedBridges[index] = nil
         portsOfBridge[Int(index)] = []
         indexOfBridge[path] = nil
         names.remove(path, index)

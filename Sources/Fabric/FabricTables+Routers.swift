@@ -18,6 +18,7 @@ extension FabricTables {
                 farGateways[route.port, default: []].insert(route.gateway)
             }
         }
+        markForeignLinks(of: router, own, entries)
         var record = routers[Int(index)]
         let before = routing.size
         waste += Int(record.size)

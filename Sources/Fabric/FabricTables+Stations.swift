@@ -74,6 +74,27 @@ extension FabricTables {
         return Neighbor(port: found.port, mac: owner.macSource == .awaited ? nil : owner.mac, owner: found.owner)
     }
 
+    /// Whether a bound port of the bridge itself has the address and is in a security group, in any VLAN. A port
+    /// also has the link-local address of its MAC.
+    @inline(__always)
+    func isGuarded(_ bridge: Int32, _ address: IPAddress) -> Bool {
+        let hash = Self.hash(bridge, address)
+        var place = Int(hash)
+        while let slot = neighbors.next(hash, &place) {
+            let owner = ports[Int(slot.owner)]
+            guard owner.receivedChain >= 0, owner.device == bridge, owner.attachment != .none else { continue }
+            if owns(owner, address) { return true }
+        }
+        guard let mac = address.v6?.embeddedMAC else { return false }
+        let macHash = Self.hash(bridge, mac)
+        place = Int(macHash)
+        while let slot = stations.next(macHash, &place) {
+            let owner = ports[Int(slot.owner)]
+            if owner.receivedChain >= 0, owner.device == bridge, owner.mac == mac { return true }
+        }
+        return false
+    }
+
     /// The port that has an address.
     @inline(__always)
     private func declared(_ bridge: Int32, _ vlan: UInt16, _ address: IPAddress) -> StationSlot? {

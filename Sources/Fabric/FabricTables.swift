@@ -48,7 +48,7 @@ package struct FabricTables: Sendable {
     var indexOfRouter = TreeDictionary<DevicePath, Int32>()
     var indexOfHost: [String: Int32] = [:]
     /// Ports of each device, in order of name.
-    var portsOfBridge: [[Int32]] = []
+    package internal(set) var portsOfBridge: [[Int32]] = []
     var portsOfRouter: [[Int32]] = []
     /// Addresses that routers answer for besides their own, by router.
     var answeredByRouter: [Int32: Set<IPAddress>] = [:]
@@ -58,12 +58,16 @@ package struct FabricTables: Sendable {
     package var linksOfBridge: [Int32: [Int32]] = [:]
     /// Services that bridges provide themselves, such as DHCP, router advertisements and DNS.
     package var responders: [Int32: BridgeResponders] = [:]
+    /// The bridge of each MAC that these services may send from.
+    package var bridgeOfMAC = ProbingTable<IndexSlot>()
     package var mirrors = MirrorTable()
     /// Services that ports' traffic is redirected through.
     package var serviceChains = HopTable()
     /// Bridges where replies between neighbors have to pass a router that translates them.
     package var hairpins = HairpinTable()
     package var segments = SegmentTable()
+    var tunnelEnds = TunnelEnds()
+    package var sharedBridges: [Int32: SharedBridge] = [:]
     /// BGP peers of uplinks' daemons. An uplink whose configuration has a snippet isn't listed, because its peers aren't known.
     package var daemonPeers: [Int32: Set<IPAddress>] = [:]
     /// Servers that routers' ports relay DHCP and DHCPv6 to.
@@ -119,6 +123,7 @@ package struct FabricTables: Sendable {
 
     private mutating func addHosts(_ topology: Topology) {
         hostNames = topology.hosts.keys.sorted()
+        tunnelEnds = TunnelEnds(topology)
         overlayMTU = topology.overlayMTU(at: localHost) ?? 1500
         for (index, name) in hostNames.enumerated() {
             indexOfHost[name] = Int32(index)
@@ -214,6 +219,8 @@ package struct FabricTables: Sendable {
         record.hasServiceChain = !port.services.isEmpty
         record.isServicePort = serviceChains.servicePorts[index] != nil
         record.isInSegment = port.segment != nil
+        record.side = PortSide(port)
+        tunnelEnds.set(port.vxlan, of: index)
         record.mtu = Int32(topology.vxlanMTU(of: port) ?? 0)
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
         record.relaysDHCP = !port.dhcpRelay.isEmpty
@@ -295,6 +302,8 @@ package struct FabricTables: Sendable {
         var record = bridges[Int(index)]
         record.isEnabled = bridge.isEnabled
         record.isVLANAware = false
+        record.hasGuardedPorts = false
+        record.floodSide = .machine
         record.snoopsMulticast = bridge.multicast != nil
         record.inbound = policy.chain(bridge.filters.inbound, of: bridge.path.tenant)
         record.outbound = policy.chain(bridge.filters.outbound, of: bridge.path.tenant)
@@ -306,16 +315,20 @@ package struct FabricTables: Sendable {
         var near: [Int32] = []
         var remote: [FloodHost] = []
         var links: [Int32] = []
+        var routerPorts: [Int32] = []
         for number in portsOfBridge[Int(index)] {
             let port = ports[Int(number)]
             if port.vlanKind == .trunk || port.vlan != 0 { record.isVLANAware = true }
             if port.attachment == .peer, !ports[Int(port.peer)].isRouter { links.append(number) }
+            if port.attachment == .peer, ports[Int(port.peer)].isRouter { routerPorts.append(port.peer) }
+            if port.receivedChain >= 0 { record.hasGuardedPorts = true }
             guard port.isEnabled else { continue }
             switch port.attachment {
             case .local, .peer: near.append(number)
             // Outbound filters and the like are decided here, at ingress. The packet is then sent to this port alone.
             case .remote where port.needsOwnCopy || record.outbound >= 0: near.append(number)
             case .remote where port.host >= 0:
+                record.floodSide = max(record.floodSide, port.side)
                 if port.vlanKind == .access {
                     remote.append(FloodHost(host: port.host, vlan: port.vlan))
                 } else {
@@ -325,6 +338,7 @@ package struct FabricTables: Sendable {
             }
         }
         segments.update(portsOfBridge[Int(index)])
+        fillSharing(index, bridge, routerPorts: routerPorts)
         if linksOfBridge[index] != links { linksOfBridge[index] = links.isEmpty ? nil : links }
         remote.sort { ($0.host, $0.vlan) < ($1.host, $1.vlan) }
         var far: [FloodHost] = []
@@ -352,9 +366,14 @@ package struct FabricTables: Sendable {
             routers.append(.init(addresses: Array(own), mac: far.mac, index: port.peer, relaysDHCPv6: relays))
         }
         let mtu = Int(mtus.min() ?? 1500)
-        responders[index] =
-            BridgeResponders.isWanted(by: bridge)
-            ? BridgeResponders(bridge, routers, mtu: mtu, hosts: Array(hostNames), local: localHost) : nil
+        guard BridgeResponders.isWanted(by: bridge) else { return removeResponders(index) }
+        let services = BridgeResponders(bridge, routers, mtu: mtu, hosts: Array(hostNames), local: localHost)
+        guard responders.updateValue(services, forKey: index) == nil else { return }
+        for mac in services.ownMACs { bridgeOfMAC.insert(mac.bits, index) }
+    }
+
+    mutating func removeResponders(_ index: Int32) {
+        for mac in responders.removeValue(forKey: index)?.ownMACs ?? [] { bridgeOfMAC.remove(mac.bits, index) }
     }
 
     /// Writes a run over the previous one, or at the end if it is longer. Returns the number of places that become unused.

@@ -12,6 +12,7 @@ extension TopologyDifference {
             tags.insert(.flood(bridge: .bridge(path)))
         }
         for name in hosts { tags.insert(.host(name)) }
+        if !hosts.isEmpty { tags.insert(.tunnelEnds) }
         for path in chains { tags.insert(.chain(path)) }
         for path in addressGroups { tags.insert(.addressGroup(path)) }
         tags.formUnion(securityTags)
@@ -46,6 +47,7 @@ extension TopologyDifference {
         for change in portChanges {
             let path = change.path
             tags.insert(.port(path))
+            if change.before?.vxlan != change.after?.vxlan { tags.insert(.tunnelEnds) }
             for case let port? in [change.before, change.after] {
                 // All ports of a bridge are near the same bridges.
                 if port.kind == .bridge, !seen.insert(path.device).inserted { continue }

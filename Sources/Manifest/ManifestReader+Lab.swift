@@ -108,7 +108,7 @@ extension ManifestReader {
                 "use host: with one of \(plan.hosts.joined(separator: ", "))")
         }
         if let wire { topology.ports[wire.port]?.attachment = .exterior(host: host, interface: wire.interface) }
-        let interface = Self.interfaceName(for: path)
+        let interface = path.labInterface
         port.attachment = .exterior(host: host, interface: interface)
         // A hypervisor gives its machines MACs of its own.
         let mac = port.awaitsMAC ? Port.derivedMAC(of: "machine \(path)") : port.mac
@@ -151,14 +151,7 @@ extension ManifestReader {
             yaml.mistake(node, name, "wire \(other) is linked or bound already", "name a free port")
             return nil
         }
-        return LabPlan.Machine.Wire(port: other, interface: Self.interfaceName(for: other))
-    }
-
-    /// The host-side interface name, at most 15 bytes: a readable part, and four digits that distinguish ports of the
-    /// same name.
-    static func interfaceName(for path: PortPath) -> String {
-        let digits = String(stableHash(path.description) & 0xffff | 0x10000, radix: 16).dropFirst()
-        return "\(path.name.prefix(10))-\(digits)"
+        return LabPlan.Machine.Wire(port: other, interface: other.labInterface)
     }
 
     /// The router addresses that a machine finds in its own networks.

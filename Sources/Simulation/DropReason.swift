@@ -60,6 +60,14 @@ package enum DropReason: String, Sendable, CaseIterable {
     case spoofedAddress = "source address not the port's"
     /// A machine in a security group acts as a DHCP server or router.
     case rogueServer = "machine plays DHCP server or router"
+    /// Tags or extension headers hide what the source checks have to read.
+    case hiddenHeader = "headers that hide the packet's source or protocol"
+    /// A packet would leave the virtual network with a host's tunnel address as its source.
+    case hostSource = "source address is a host's tunnel address"
+    /// A packet would leave the virtual network as a tunnel packet for a host.
+    case hostTunnel = "addressed to a host's tunnel port"
+    /// A packet crosses a link between tenants with a source that belongs to somebody else on the other side.
+    case foreignSource = "source address is another's beyond the link"
     /// No member of the virtual address's pool accepts connections.
     case noMember = "no member of the pool takes connections"
     /// The server of a TCP connection was removed from its pool or rule.

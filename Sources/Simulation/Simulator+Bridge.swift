@@ -17,6 +17,8 @@ extension Simulator {
         let source = key.etherSource
         if source.isGroup || source == .zero { return drop(.badSource, at: index) }
         guard let vlan = classify(port, bridge) else { return drop(.vlanNotAllowed, at: index) }
+        // A linked bridge whose native VLAN is the frame's tag treats the frame like an untagged one.
+        if uncheckedPort >= 0, vlan == port.vlan, bridge.isVLANAware, !passesDeferredGuard(packet) { return }
         let place = FilterContext(inPort: index, outPort: -1, device: bridge.tag)
         guard passes(bridge.inbound, place, at: index, packet) else { return }
 
@@ -212,10 +214,15 @@ extension Simulator {
         // Each copy has its own path and its own count of entered ports. `portsEnteredByAll` limits the work for all.
         let entered = portsEntered
         let through = traversedCount
-        for offset in 0..<Int(bridge.floodPortCount) {
-            let out = fabric.floodPorts[Int(bridge.floodPortStart) + offset]
+        // Other hosts deliver a flood without looking at it. If some of their ports must not get this frame, each of the
+        // others gets a copy of its own.
+        let isSplit = bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
+        let split = isSplit ? fabric.tables.portsOfBridge[Int(device)] : []
+        for offset in 0..<(isSplit ? split.count : Int(bridge.floodPortCount)) {
+            let out = isSplit ? split[offset] : fabric.floodPorts[Int(bridge.floodPortStart) + offset]
             if out == ingress { continue }
             let port = portRecords[Int(out)]
+            if isSplit, !port.isEnabled || port.attachment == .none { continue }
             // Floods don't reach routers: requests for their addresses were answered before. Routers only learn that a neighbor
             // has moved, and relay DHCP.
             if port.attachment == .peer, portRecords[Int(port.peer)].isRouter {
@@ -238,7 +245,7 @@ extension Simulator {
             portsEntered = entered
             traversedCount = through
         }
-        if bridge.floodHostCount > 0 {
+        if bridge.floodHostCount > 0, !isSplit {
             // Between hosts the frame is tagged with its VLAN, whatever tag it came with.
             if bridge.isVLANAware { setTag(vlan) }
             let fabric = fabric

@@ -26,7 +26,8 @@ import Wire
 /// | D. mirrors | they copy only what filters let through |
 /// | E. services in line | they are next to the machine in both directions |
 /// | F. the port's MTU | |
-/// | G. the other end: an interface, a tunnel, or stage 1 of a linked port | |
+/// | G. hosts' tunnels, and addresses on another tenant's bridge | all translations are done |
+/// | H. the other end: an interface, a tunnel, or stage 1 of a linked port | |
 ///
 /// The stages are `if`s instead of a list of functions, so that one which a port doesn't use costs a comparison and no call.
 extension Simulator {
@@ -117,6 +118,7 @@ extension Simulator {
             noteGroups(port)
             guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
         }
+        if unvouched != 0 { vouch(by: port) }
         // D. Mirrors
         if !fabric.tables.mirrors.isEmpty, port.attachment != .none { mirrorDeparture(index, from: from, port) }
         // E. Services
@@ -142,7 +144,10 @@ extension Simulator {
                 verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
             }
         }
-        // G. The other end
+        // G. Hosts and other tenants
+        if port.side != .machine, let reason = threatToHosts(at: port.side) { return drop(reason, at: index) }
+        if port.isGuest, !sendsAsItself(index, port) { return drop(.foreignSource, at: index) }
+        // H. The other end
         switch port.attachment {
         case .none: drop(.unplugged, at: index)
         case .peer: enter(port.peer, packet)

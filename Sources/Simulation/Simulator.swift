@@ -73,6 +73,14 @@ package struct Simulator: ~Copyable {
     var lastRouterPort: Int32 = -1
     /// The exterior port where the packet came in; -1: a device made the packet.
     var ingressPort: Int32 = -1
+    /// The side of the port where the packet came in. A service that returns the packet doesn't change it.
+    var senderSide = PortSide.unknown
+    /// The port whose guard left the packet's addresses unchecked because of its VLAN tag; -1: none.
+    var uncheckedPort: Int32 = -1
+    /// New connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
+    var unvouched: UInt64 = 0
+    /// Those of them that are stored after all if the packet reaches a port with their destination.
+    var vouchable: UInt64 = 0
     /// Connection of the packet that is quoted, if this one is an ICMP error.
     var quoted: ConnectionTuple?
     /// The current router, if it has routes of equal cost whose next hops may be stateful.
@@ -137,6 +145,7 @@ package struct Simulator: ~Copyable {
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         begin(packet)
         ingressPort = port.value
+        senderSide = portRecords[Int(port.value)].side
         verdict.mask.include(.inPort)
         verdict.mask.include(.etherType)
         if isTracing { note("in", Int(port.value), "on host \(fabric.localHost)") }
@@ -155,6 +164,7 @@ package struct Simulator: ~Copyable {
         answers: [ConnectionUse] = [], isFromBridge: Bool = false
     ) {
         begin(packet)
+        senderSide = .unknown
         answered = answers
         self.isFromBridge = isFromBridge
         defer { self.isFromBridge = false }
@@ -204,6 +214,8 @@ package struct Simulator: ~Copyable {
         if !recorded.isEmpty { recorded.removeAll() }
         lastRouterPort = -1
         ingressPort = -1
+        uncheckedPort = -1
+        unvouched = 0
         isFlooding = false
     }
 
@@ -245,6 +257,7 @@ package struct Simulator: ~Copyable {
         // A dropped packet begins no connection, and keeps none alive.
         let goesOn = verdict.wait == nil && (verdict.drop == nil || verdict.drop == .consumed)
         if goesOn {
+            if unvouched != 0 { forgetUnvouched() }
             for use in verdict.connections {
                 verdict.learned.append(.connection(use.tuple, zone: use.zone, flags: original.tcpFlags))
             }

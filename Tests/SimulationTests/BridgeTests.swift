@@ -14,7 +14,8 @@ import Wire
     }
 
     @Test func `a frame for a declared station goes to its port and reads no more than Ethernet`() throws {
-        let host = try Host(Drawings.bridge)
+        // By its interface the port surely leads to a machine, so no tunnel packet for a host can leave there.
+        let host = try Host(Drawings.bridge.replacing("interface: far", with: "interface: tap3"))
         let verdict = host.send(host.ping("t/b/one", to: "10.0.1.3", via: "t/b/far"), at: "t/b/one")
         #expect(host.outputs(verdict) == ["h2 t/b/far"])
         #expect(verdict.isCacheable)

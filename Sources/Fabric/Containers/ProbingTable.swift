@@ -103,6 +103,17 @@ struct StationSlot: ProbingSlot {
 }
 
 extension ProbingTable<StationSlot> {
+    /// The next slot with a hash, in any VLAN; `nil` after the last one.
+    @inline(__always)
+    func next(_ hash: UInt32, _ place: inout Int) -> StationSlot? {
+        while true {
+            let slot = slots[place & mask]
+            if slot.isFree { return nil }
+            place += 1
+            if slot.hash == hash { return slot }
+        }
+    }
+
     /// The next slot with a hash and VLAN; `nil` after the last one.
     ///
     /// - Parameter place: position from which to search; the hash itself at first.

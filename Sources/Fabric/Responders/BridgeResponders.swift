@@ -17,6 +17,9 @@ package struct BridgeResponders: Sendable {
     /// Addresses that the bridge answers ARP and ND for, because no device has them.
     package var answered: [IPAddress: MACAddress] = [:]
 
+    /// MACs that the bridge itself may send from.
+    let ownMACs: [MACAddress]
+
     /// Whether a bridge offers any service.
     static func isWanted(by bridge: Bridge) -> Bool {
         !bridge.dhcp.isEmpty || !bridge.advertised.isEmpty || bridge.names != nil
@@ -24,6 +27,7 @@ package struct BridgeResponders: Sendable {
     }
 
     init(_ bridge: Bridge, _ routers: [DHCPProgram.RouterPort], mtu: Int, hosts: [String], local: String) {
+        ownMACs = ["dhcp", "ra"].map { Port.derivedMAC(of: "\($0) \(bridge.path)") }
         for host in bridge.dhcp.flatMap(\.hosts) {
             guard let name = host.name?.lowercased() else { continue }
             self.hosts[name, default: []].append(host.address)

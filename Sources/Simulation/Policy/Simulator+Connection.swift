@@ -73,6 +73,8 @@ extension Simulator {
         if isTracing { noteState(begins ? "new" : "invalid", tuple, place) }
         guard begins else { return .invalid }
         verdict.connections.append(ConnectionUse(zone: place.device, tuple: tuple, isNew: true, isReturn: false))
+        let port = portRecords[Int(place.inPort >= 0 ? place.inPort : place.outPort)]
+        if !port.isRouter, bridgeRecords[Int(port.device)].hasGuardedPorts { demandVouching(tuple, on: port.device) }
         return .new
     }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -18,9 +19,53 @@ extension Simulator {
             if declared < 0 || declared == index { port.mac = key.etherSource }
         }
         if key.etherSource != port.mac, !isAllowed(port, key.etherSource) { return refuse(.spoofedMAC, index) }
-        // Tagged frames belong to networks whose addresses the topology doesn't declare.
         verdict.mask.include(.hasVLAN)
-        if key.hasVLAN { return true }
+        if key.hasVLAN {
+            if hasThirdTag { return refuse(.hiddenHeader, index) }
+            verdict.mask.include(.vlan)
+            // A tag with VLAN 0 holds only a priority (802.1Q section 6.9), and a trunk's native VLAN loses its tag.
+            let vlan = key.vlanTCI & 0x0fff
+            if vlan != 0, vlan != port.vlan { return guardOtherVLAN(port, vlan, index) }
+        }
+        return guardContent(port, index, packet)
+    }
+
+    /// Checks a packet in full that its tag had exempted, because it now joins untagged traffic. False: it was dropped.
+    @inline(never)
+    mutating func passesDeferredGuard(_ packet: borrowing SimulatedPacket) -> Bool {
+        // Without a tag, it has left its VLAN by an access port or a router, as the topology intends.
+        guard key.hasVLAN, lastRouterPort < 0 else { return true }
+        var port = portRecords[Int(uncheckedPort)].record
+        if port.macSource == .awaited, !isAllowed(port, key.etherSource) { port.mac = key.etherSource }
+        return guardContent(port, uncheckedPort, packet)
+    }
+
+    /// Checks a frame of another VLAN than the port's own. The port's addresses say nothing about that network, so the
+    /// machine may use all but those of other ports.
+    @inline(never)
+    private mutating func guardOtherVLAN(_ port: PortRecord, _ tag: UInt16, _ index: Int32) -> Bool {
+        uncheckedPort = index
+        // Only trunks choose a VLAN by their tag. Other frames stay among the ports of the machine's own network.
+        let vlan = port.vlanKind == .trunk ? tag : port.vlan
+        switch key.etherType {
+        case EtherType.arp: verdict.isCacheable = false
+        case EtherType.ipv4: break
+        case EtherType.ipv6:
+            verdict.mask.include(.ipProtocol)
+            verdict.mask.include(.ipFragment)
+            if key.ipProtocol == IPProtocol.icmpv6 { verdict.mask.include(.sourcePort) }
+            if let target = key.advertisedNeighbor {
+                verdict.isCacheable = false
+                if isAnothers(IPAddress(target), port, index, vlan: vlan) { return refuse(.spoofedAddress, index) }
+            }
+        default: return true
+        }
+        verdict.mask.includeSource(prefix: key.ipSource.family.width)
+        return isAnothers(key.ipSource, port, index, vlan: vlan) ? refuse(.spoofedAddress, index) : true
+    }
+
+    private mutating func guardContent(_ port: PortRecord, _ index: Int32, _ packet: borrowing SimulatedPacket) -> Bool
+    {
         let hasAddresses = port.addressCount + port.allowedCount > 0
         switch key.etherType {
         case EtherType.arp:
@@ -34,7 +79,7 @@ extension Simulator {
             }
             return true
         case EtherType.ipv4: return guardIPv4(port, index, hasAddresses)
-        case EtherType.ipv6: return guardIPv6(port, index, hasAddresses)
+        case EtherType.ipv6: return guardIPv6(port, index, hasAddresses, packet)
         default: return true
         }
     }
@@ -58,9 +103,12 @@ extension Simulator {
         return refuse(.spoofedAddress, index)
     }
 
-    private mutating func guardIPv6(_ port: PortRecord, _ index: Int32, _ hasAddresses: Bool) -> Bool {
+    private mutating func guardIPv6(
+        _ port: PortRecord, _ index: Int32, _ hasAddresses: Bool, _ packet: borrowing SimulatedPacket
+    ) -> Bool {
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
+        guard showsProtocol(packet) else { return refuse(.hiddenHeader, index) }
         let isWhole = key.ipFragment != FragmentKind.later
         if key.ipProtocol == IPProtocol.udp, isWhole {
             verdict.mask.include(.sourcePort)
@@ -74,17 +122,28 @@ extension Simulator {
                 return refuse(.rogueServer, index)
             }
         }
-        guard hasAddresses else { return true }
-        let source = key.ipSource
         if isICMP, key.sourcePort == UInt16(ICMPv6.neighborAdvertisement) {
             verdict.isCacheable = false
+            // A malformed option clears the key's target, even in padding that the receiver never reads.
+            if key.ndTarget.isUnspecified { return refuse(.hiddenHeader, index) }
             let target = IPAddress(key.ndTarget)
-            guard target.v6?.isLinkLocal == true || owns(port, target, key.etherSource) else {
-                return refuse(.spoofedAddress, index)
-            }
+            let isForeign =
+                key.ndTarget.isLinkLocal
+                ? isAnothers(target, port, index, vlan: port.vlan)
+                : hasAddresses && !owns(port, target, key.etherSource)
+            if isForeign { return refuse(.spoofedAddress, index) }
+        }
+        let source = key.ipSource
+        if source.v6?.isLinkLocal == true {
+            verdict.mask.includeSource(prefix: 128)
+            return isAnothers(source, port, index, vlan: port.vlan) ? refuse(.spoofedAddress, index) : true
+        }
+        guard hasAddresses else {
+            verdict.mask.includeSource(prefix: 16)
+            return true
         }
         // Machines probe an address before they use it (RFC 4862 section 5.4).
-        if source.v6?.isLinkLocal == true || isICMP && source.v6?.isUnspecified == true {
+        if isICMP, source.isUnspecified {
             verdict.mask.includeSource(prefix: 128)
             return true
         }
@@ -92,6 +151,49 @@ extension Simulator {
         // The checks above have read these bits of the source.
         verdict.mask.includeSource(prefix: isICMP && source.high >> 48 == 0 ? 128 : 16)
         return refuse(.spoofedAddress, index)
+    }
+
+    /// Whether the key of an IPv6 packet has the protocol and ports that the receiver will find. A first fragment must hold
+    /// all headers (RFC 7112), or the next one could bring those of a DHCP server or router.
+    private mutating func showsProtocol(_ packet: borrowing SimulatedPacket) -> Bool {
+        if key.ipFragment == FragmentKind.none { return !Self.isExtensionHeader(key.ipProtocol) }
+        // Keys are also read from bytes behind the packet's end, which the receiver cuts off. No flow can tell.
+        verdict.isCacheable = false
+        // A flow that is decided again has no packet.
+        if packet.bytes.byteCount == 0 { return true }
+        var inner = PacketLayout()
+        let real = FlowKey(
+            parsing: packet.bytes.extracting(first: Int(layout.network) + layout.networkLength), layout: &inner)
+        if key.ipFragment == FragmentKind.later { return real.ipFragment == FragmentKind.later }
+        guard real.ipFragment != FragmentKind.later else { return false }
+        guard real.ipProtocol == key.ipProtocol, real.ipProtocol != IPProtocol.none else { return false }
+        if real.ipProtocol == IPProtocol.udp || real.ipProtocol == IPProtocol.icmpv6 { return inner.transport != 0 }
+        return !Self.isExtensionHeader(real.ipProtocol)
+    }
+
+    /// Hop-by-hop options, routing, fragment, authentication and destination options. A key has one of these as its
+    /// protocol if the packet has more of them than the parser follows.
+    private static func isExtensionHeader(_ number: UInt8) -> Bool {
+        number == 0 || number == 43 || number == IPProtocol.fragment || number == 51 || number == 60
+    }
+
+    /// Whether an address is known to belong to another station of a network: a port, a router or the bridge's services.
+    /// Link-local addresses belong to the MAC that they are made of (RFC 4291 appendix A).
+    @inline(never)
+    private mutating func isAnothers(_ address: IPAddress, _ port: PortRecord, _ index: Int32, vlan: UInt16) -> Bool {
+        if owns(port, address, key.etherSource) { return false }
+        let bridge = bridgeRecords[Int(port.device)]
+        depend(on: bridge.stationsTag)
+        if let station = fabric.neighbor(bridge: port.device, vlan: vlan, address: address) {
+            return station.owner != index
+        }
+        if vlan == 0, fabric.tables.responders[port.device]?.answered[address] != nil { return true }
+        guard let mac = address.v6?.embeddedMAC, mac != port.mac, !isAllowed(port, mac) else { return false }
+        if fabric.station(bridge: port.device, vlan: vlan, mac: mac) >= 0 { return true }
+        // Services of any bridge count, because links may join it to this one.
+        if fabric.tables.bridgeOfMAC.first(mac.bits) != nil { return true }
+        depend(on: .mac(mac, vlan: vlan, bridge: bridge.tag))
+        return state.port(of: mac, vlan: vlan, bridge: bridge.tag).map { $0 != port.tag } ?? false
     }
 
     /// Whether the port's machine may have the packet's source. Reads as few bits as possible, so that a flood from spoofed

@@ -270,6 +270,7 @@ extension Simulator {
             verdict.detours.append(Verdict.Detour(back: back, header: headerNow()))
         }
         let port = portRecords[Int(entry)]
+        if port.side != .machine, let reason = threatToHosts(at: port.side) { return drop(reason, at: entry) }
         if !fabric.tables.mirrors.isEmpty { mirrorDeparture(entry, from: index, port, isDetour: true) }
         if port.attachment == .local {
             if isTracing { note("out", Int(entry), "here") }

@@ -103,6 +103,7 @@ extension Simulator {
         // A copy that leaves by a service's port would return as a port's traffic.
         guard port.isEnabled, !port.isServicePort else { return nil }
         guard isReached(port) else { return nil }
+        if port.side != .machine, threatToHosts(at: port.side) != nil { return nil }
         return .port(
             port.attachment == .local
                 ? .local(PortIndex(entry.target)) : .remote(HostIndex(port.host), key: port.tunnelKey))

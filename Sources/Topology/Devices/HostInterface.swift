@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Wire
 
 /// A network interface of a host.
 package struct HostInterface: Record {
@@ -16,6 +17,15 @@ package struct HostInterface: Record {
 
     package static func isValid(_ name: String) -> Bool {
         (1...15).contains(name.utf8.count) && !name.contains("/") && !name.utf8.contains { $0 <= 0x20 || $0 == 0x7f }
+    }
+}
+
+extension PortPath {
+    /// The host's interface for a machine of a lab, at most 15 bytes: a readable part, and four digits that distinguish
+    /// ports of the same name.
+    package var labInterface: String {
+        let digits = String(stableHash(description) & 0xffff | 0x10000, radix: 16).dropFirst()
+        return "\(name.prefix(10))-\(digits)"
     }
 }
 

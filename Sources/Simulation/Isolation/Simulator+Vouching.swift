@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// Keeps machines from opening their neighbors' security groups.
+///
+/// All ports of a bridge share its connections, and groups let known connections pass. A machine could begin one by sending
+/// a packet for a guarded address to another MAC, or by sending as that address. So a connection of a guarded address is
+/// stored only if a port with this address vouches for it: by sending the first packet, or by accepting it.
+extension Simulator {
+    /// Notes whether the connection that was proposed last has a guarded address at either end.
+    @inline(never)
+    mutating func demandVouching(_ tuple: ConnectionTuple, on bridge: Int32) {
+        let bit: UInt64 = 1 << UInt64(verdict.connections.count - 1)
+        depend(on: bridgeRecords[Int(bridge)].stationsTag)
+        if isForged(tuple.source, on: bridge) {
+            unvouched |= bit
+            vouchable &= ~bit
+        } else if fabric.isGuarded(tuple.destination, on: bridge) {
+            unvouched |= bit
+            vouchable |= bit
+        }
+    }
+
+    /// Whether the packet's sender is in the same network as the guarded port that has its source. Senders in other
+    /// networks may be routers.
+    private mutating func isForged(_ source: IPAddress, on bridge: Int32) -> Bool {
+        guard ingressPort >= 0 else { return false }
+        let sender = portRecords[Int(ingressPort)]
+        guard !sender.isRouter, sender.device == bridge, !mayUse(source, sender) else { return false }
+        if sender.vlanKind == .trunk {
+            verdict.mask.include(.vlan)
+            let tag = original.vlanTCI & 0x0fff
+            if tag != 0, tag != sender.vlan { return false }
+        }
+        guard let owner = fabric.neighbor(bridge: bridge, vlan: sender.vlan, address: source)?.owner else {
+            return false
+        }
+        return portRecords[Int(owner)].receivedChain >= 0 && portRecords[Int(owner)].attachment != .none
+    }
+
+    /// Lets a port that accepted the packet vouch for the connections to its addresses.
+    @inline(never)
+    mutating func vouch(by port: InPlace<PortRecord>) {
+        guard !port.isRouter else { return }
+        let zone = bridgeRecords[Int(port.device)].tag
+        for index in verdict.connections.indices where (unvouched & vouchable) >> UInt64(index) & 1 == 1 {
+            let use = verdict.connections[index]
+            if use.zone == zone, mayUse(use.tuple.destination, port) { unvouched &= ~(1 << UInt64(index)) }
+        }
+    }
+
+    /// Removes the connections that no port vouched for. The packet itself goes on.
+    @inline(never)
+    mutating func forgetUnvouched() {
+        for index in verdict.connections.indices.reversed() where unvouched >> UInt64(index) & 1 == 1 {
+            verdict.connections.remove(at: index)
+        }
+    }
+
+    private mutating func mayUse(_ address: IPAddress, _ port: InPlace<PortRecord>) -> Bool {
+        if fabric.owns(port, address) || address.v6?.embeddedMAC == port.mac { return true }
+        for offset in 0..<Int(port.allowedCount)
+        where fabric.tables.allowed[Int(port.allowedStart) + offset].prefix.contains(address) { return true }
+        return false
+    }
+}
