@@ -197,8 +197,10 @@ package final class Agent: Sendable {
     ///
     /// - Parameter beforePorts: called when the topology is compiled, before any port is opened.
     package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
+        var endings: Set<Ending> = []
         let adopted = control.withLock { control in
             let difference = TopologyDifference(from: control.topology, to: topology)
+            endings = control.fabric.endings(by: difference, to: topology, state)
             var tags = difference.tags(from: control.topology, to: topology)
             // This host's own addresses also decide how it sends to the others.
             if difference.hosts.contains(host) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
@@ -233,6 +235,9 @@ package final class Agent: Sendable {
             return adopted
         }
         for reply in adopted { _ = reply.take() }
+        // Only now: by the old topology, packets would begin the same connections again.
+        let ended = state.end(endings, now: monotonicNanoseconds())
+        if !ended.isEmpty { stateChanged(ended) }
     }
 
     /// The ports whose binding to this host a change may affect, and those that couldn't be bound yet.

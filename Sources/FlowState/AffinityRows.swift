@@ -22,6 +22,7 @@ struct AffinityKey: LearnedKey {
     var family: AddressFamily { client.family }
     /// No flow depends on this tag: affinity is looked up only when a connection begins.
     var tag: Tag { Tag(bits: digestKey) }
+    var machine: (address: IPAddress, zone: Tag)? { (client, pool) }
     func port(_ value: Value) -> Tag { pool }
     static func digest(_ value: Value) -> UInt64 { mix(value.member, UInt64(value.seconds) | 1 << 32) }
     func write(_ value: Value, into out: inout ByteWriter) {

@@ -12,10 +12,12 @@ final class ConnectionRows: TrackedRows {
         var now: UInt64 = 0
     }
     let state: Mutex<State>
+    let ended: EndedRows
     private let replicationLog: ReplicationLog
 
-    init(_ replicationLog: ReplicationLog, seed: UInt64) {
+    init(_ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64) {
         self.replicationLog = replicationLog
+        self.ended = ended
         state = Mutex(State(table: ConnectionTable(seed: seed, limit: StateLimits.connections)))
     }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 import SQLite
 import Wire
 
@@ -47,6 +48,8 @@ final class Journal {
         } else if version != 1 {
             throw SQLiteError(code: 26, description: "\(path) has format \(version), this version reads format 1")
         }
+        // Earlier versions ignore this table.
+        try database.run("CREATE TABLE IF NOT EXISTS ended(at INTEGER, row BLOB)")
         var numbers: [Int64] = []
         try database.prepare("SELECT name FROM sqlite_schema WHERE type='table' AND name GLOB 'bucket_*'").forEachRow {
             if let number = Int64($0.text(0).dropFirst(7)) { numbers.append(number) }
@@ -89,6 +92,27 @@ final class Journal {
             }
         }
         return count
+    }
+
+    /// Reads the addresses whose rows have ended. Buckets may still hold these rows.
+    func loadEnded(_ body: (EndedRows.Entry) -> Void) throws(SQLiteError) {
+        try database.prepare("SELECT at, row FROM ended ORDER BY rowid").forEachRow { row in
+            if let ending = try? Ending(bytes: row.blob(1)) { body((ending, UInt64(clamping: row.integer(0)))) }
+            return true
+        }
+    }
+
+    /// Appends addresses whose rows have ended, and keeps the latest ``StateLimits/endings``.
+    func write(ended entries: [EndedRows.Entry]) throws(SQLiteError) {
+        if entries.isEmpty { return }
+        try database.transaction { () throws(SQLiteError) in
+            let insert = try database.prepare("INSERT INTO ended VALUES(?, ?)")
+            for (ending, milliseconds) in entries {
+                let bytes = ending.bytes
+                try insert.run(Int64(clamping: milliseconds), bytes, bytes.indices)
+            }
+            try database.run("DELETE FROM ended WHERE rowid <= (SELECT max(rowid) FROM ended) - \(StateLimits.endings)")
+        }
     }
 
     /// Starts writing with this clock. Rows of an earlier boot must be rewritten, because their times count from another start.

@@ -174,7 +174,7 @@ package final class JournalWriter: Sendable {
             if isLast { return }
             usleep(JournalWriter.interval)
             table.replicationLog.journalBell.wait(seconds: JournalWriter.idleSeconds) {
-                isWaiting || cursor <= table.head || !inbox.isEmpty
+                isWaiting || cursor <= table.head || !inbox.isEmpty || table.ended.hasUnwritten
                     || isStopping.load(ordering: .sequentiallyConsistent)
             }
         }
@@ -192,6 +192,7 @@ package final class JournalWriter: Sendable {
         let now = monotonicNanoseconds()
         let journal = try Journal(path: path, now: now, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
         let clock = JournalWriter.clock()
+        try journal.loadEnded(table.ended.restore)
         let count = try journal.load(clock, JournalWriter.uptime()) { rows, age in
             table.restore(rows, age: age, now: now)
         }
@@ -221,10 +222,12 @@ package final class JournalWriter: Sendable {
     private struct Batch {
         var bytes: [UInt8] = []
         var ends: [Int] = []
+        var ended: [EndedRows.Entry] = []
     }
 
     private func write(_ journal: Journal, _ cursor: inout UInt64, _ batch: inout Batch) throws(SQLiteError) {
-        if !batch.ends.isEmpty { try write(journal, &batch) }
+        if !batch.ends.isEmpty || !batch.ended.isEmpty { try write(journal, &batch) }
+        batch.ended = table.ended.takeUnwritten()
         (batch.bytes, batch.ends) = inbox.take()
         let head = table.head
         // Rows of this host come from its replication log.
@@ -237,6 +240,8 @@ package final class JournalWriter: Sendable {
     }
 
     private func write(_ journal: Journal, _ batch: inout Batch) throws(SQLiteError) {
+        try journal.write(ended: batch.ended)
+        batch.ended = []
         try journal.write(batch.bytes, batch.ends, at: JournalWriter.uptime())
         batch = Batch()
         state.withLock { $0.written = journal.written }

@@ -23,6 +23,8 @@ protocol LearnedKey: Hashable, Sendable {
     func secondaryKeys(_ value: Value) -> [UInt64]
     /// Key of a list that several entries share.
     var list: UInt64? { get }
+    /// The address and zone of the machine that the entry ends with; `nil`: it outlives machines.
+    var machine: (address: IPAddress, zone: Tag)? { get }
     /// The port, or another holder of a limit, that an entry counts for.
     func port(_ value: Value) -> Tag
     static func digest(_ value: Value) -> UInt64
@@ -39,6 +41,7 @@ extension LearnedKey {
     func learned(_ value: Value) -> Learned? { nil }
     func secondaryKeys(_ value: Value) -> [UInt64] { [] }
     var list: UInt64? { nil }
+    var machine: (address: IPAddress, zone: Tag)? { nil }
     static func validity(_ value: Value) -> UInt64? { nil }
 }
 

@@ -46,16 +46,18 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     private let state = Mutex(State())
     private let replicationLog: ReplicationLog
     private let bounds: LearnedBounds
+    private let ended: EndedRows?
     private let changed: (@Sendable (Key) -> Void)?
 
     /// - Parameter changed: called for each entry that is added, removed or replaced by another value. The table is locked
     ///   meanwhile.
     init(
         _ replicationLog: ReplicationLog, _ bounds: LearnedBounds = LearnedBounds(Key.limits),
-        changed: (@Sendable (Key) -> Void)? = nil
+        ended: EndedRows? = nil, changed: (@Sendable (Key) -> Void)? = nil
     ) {
         self.replicationLog = replicationLog
         self.bounds = bounds
+        self.ended = ended
         self.changed = changed
     }
 
@@ -262,6 +264,11 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
     ) throws(MalformedBytes) {
         let (key, value, stamp, age) = try read(&reader, form, older: older)
+        if let ended, let (address, zone) = key.machine,
+            ended.refuses(address, address, in: zone, stamp: stamp, age: age, now: now)
+        {
+            return
+        }
         let used = now > age ? now - age : 0
         let isNews = state.withLock { state in
             state.stamps.follow(stamp.milliseconds, now: now)

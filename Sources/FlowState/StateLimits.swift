@@ -60,6 +60,14 @@ package enum StateLimits {
     package static let fragments = 16_384
     /// Time for which a packet's first fragment is remembered. It matches the reassembly timeout (RFC 8200 section 4.5).
     package static let fragmentNanoseconds: UInt64 = 30_000_000_000
+    /// Addresses of machines that are gone, counted once for each device that knew them.
+    package static let endings = 131_072
+    /// Time for which their rows are refused. It exceeds the default lifetime of an open TCP connection.
+    static let endedMilliseconds: UInt64 = 3 * 3_600_000
+    /// Time within which hosts are taken to adopt the same topology.
+    static let endedGraceMilliseconds: UInt64 = 2000
+    /// Places of a table that are searched for such rows while it is locked.
+    static let endedLookedAt: Int32 = 1024
     /// Rows with less time left are left out when tables are compared. Otherwise hosts where they just expired would get them
     /// back.
     package static let comparedNanoseconds: UInt64 = 2_000_000_000

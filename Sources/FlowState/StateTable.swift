@@ -12,7 +12,7 @@ import Wire
 /// times: all hosts end with the same.
 ///
 /// No message deletes a row. Rows expire, earlier after a FIN or RST. Expired rows aren't merged, so nothing that ended comes
-/// back.
+/// back. Rows of machines that are gone end on each host by itself: see ``EndedRows``.
 package final class StateTable: FlowStateView {
     let connections: ConnectionRows
     let translations: TranslationRows
@@ -24,6 +24,7 @@ package final class StateTable: FlowStateView {
     let groups: LearnedRows<GroupKey>
     let routes: LearnedRows<RouteKey>
     let routeNews = RouteNews()
+    let ended = EndedRows()
     let replicationLog = ReplicationLog()
     let bounds = LearnedBounds(StationKey.limits)
     private let stamps = Mutex(RowStamps())
@@ -43,11 +44,11 @@ package final class StateTable: FlowStateView {
     package init(
         seed: UInt64 = .random(in: .min ... .max), onPortsWanted: @escaping @Sendable () -> Void = {}
     ) {
-        connections = ConnectionRows(replicationLog, seed: seed)
-        translations = TranslationRows(replicationLog, seed: seed, onPortsWanted: onPortsWanted)
+        connections = ConnectionRows(replicationLog, ended, seed: seed)
+        translations = TranslationRows(replicationLog, ended, seed: seed, onPortsWanted: onPortsWanted)
         stations = LearnedRows(replicationLog, bounds)
         neighbors = LearnedRows(replicationLog, bounds)
-        affinities = LearnedRows(replicationLog)
+        affinities = LearnedRows(replicationLog, ended: ended)
         leases = LearnedRows(replicationLog)
         healths = LearnedRows(replicationLog)
         groups = LearnedRows(replicationLog)
@@ -72,6 +73,7 @@ package final class StateTable: FlowStateView {
     /// Sets this host's number and clock for the stamps of new rows.
     package func set(_ stamps: RowStamps) {
         self.stamps.withLock { $0 = stamps }
+        ended.set(stamps)
         for kind in RowKind.allCases { table(kind).set(stamps) }
     }
 
@@ -260,6 +262,7 @@ package final class StateTable: FlowStateView {
 
     /// Removes expired entries. Returns the tags of flows to decide again.
     package func expire(now: UInt64) -> Set<Tag> {
+        ended.expire(now: now)
         var tags = Set(RowKind.allCases.flatMap { table($0).expire(now: now) })
         unreachable.withLock { unreachable in
             for (neighbor, until) in unreachable where until <= now {

@@ -38,6 +38,7 @@ struct ConnectionRow {
 protocol TrackedRows: RowTable {
     associatedtype Record: ConnectionRecord
     static var kind: RowKind { get }
+    var ended: EndedRows { get }
     /// Calls `body` while the table is locked.
     func withRecords<Result: Sendable>(_ body: @Sendable (inout ConnectionRecords<Record>) -> Result) -> Result
     /// The connection that a packet with this key belongs to.
@@ -96,7 +97,10 @@ extension TrackedRows {
     func merge(
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
     ) throws(MalformedBytes) {
-        news.formUnion(merge(try read(&reader, form, older: older), now: now))
+        let row = try read(&reader, form, older: older)
+        let (client, server) = (row.key.tuple.source, row.reply.source)
+        if ended.refuses(client, server, in: row.key.zone, stamp: row.stamp, age: row.age, now: now) { return }
+        news.formUnion(merge(row, now: now))
     }
 
     func renew(

@@ -24,11 +24,16 @@ final class TranslationRows: TrackedRows {
         func turn(of pool: Tag) -> UInt64 { (turns[pool] ?? 0) &+ mix(pool.bits, seed) >> 32 }
     }
     let state: Mutex<State>
+    let ended: EndedRows
     private let replicationLog: ReplicationLog
     private let onPortsWanted: @Sendable () -> Void
 
-    init(_ replicationLog: ReplicationLog, seed: UInt64, onPortsWanted: @escaping @Sendable () -> Void) {
+    init(
+        _ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64,
+        onPortsWanted: @escaping @Sendable () -> Void
+    ) {
         self.replicationLog = replicationLog
+        self.ended = ended
         state = Mutex(State(table: TranslationTable(seed: seed, limit: StateLimits.translations), seed: seed))
         self.onPortsWanted = onPortsWanted
     }

@@ -70,6 +70,9 @@ package struct PacketCounts: Counts {
         Counter("from unbound ports", { $0.threads.unbound }, help: "Packets from interfaces without a virtual port."),
         Counter("connections", { UInt64($0.state.connectionCount.count) }, stored("connection")),
         Counter("connections refused, full", { $0.state.connectionCount.refused }, refused("connection")),
+        Counter(
+            "ended addresses forgotten, full", { $0.state.endingsForgotten },
+            help: "Addresses of deleted ports whose connections other hosts could bring back."),
         Counter("translations", { UInt64($0.state.translationCount.count) }, stored("translation")),
         Counter("translations refused, full", { $0.state.translationCount.refused }, refused("translation")),
         Counter(

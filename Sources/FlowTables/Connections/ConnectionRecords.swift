@@ -136,6 +136,14 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
         return places
     }
 
+    /// Places of the connections that `isMeant` among `count` places, and the place to continue at; `nil` at the end.
+    func places(from place: Int32, looking count: Int32, where isMeant: (Record) -> Bool) -> ([Int32], next: Int32?) {
+        let start = min(place, slab.end)
+        let end = start + min(count, slab.end - start)
+        let found = (start..<end).filter { slab[$0].pointee.isTaken && isMeant(slab[$0].pointee) }
+        return (found, end < slab.end ? end : nil)
+    }
+
     // MARK: - Replication
 
     /// Announces the connection that was noted last. `append` adds it to the replication log, and returns the entry.

@@ -213,20 +213,35 @@ package struct ConnectionTable: ~Copyable {
     /// Removes expired connections among the next `count` places. Returns their tags.
     package mutating func expire(now: UInt64, looking count: Int) -> [Tag] {
         var gone: [Tag] = []
-        for place in records.expired(now: now, looking: count) {
-            let record = records[place]
-            let (tuple, zone) = (record.pointee.tuple, record.pointee.zone)
-            gone.append(.connection(tuple, zone: zone))
-            index[hash(tuple, zone)] = nil
-            if record.pointee.countsForPair, pairs.add(-1, to: hash(tuple.pair, zone)) == 0 {
-                gone.append(.connection(tuple.pair, zone: zone))
-            }
-            records.digest.remove(record.pointee, now)
-            record.pointee.isTaken = false
-            record.pointee.countsForPair = false
-            records.quota.give(back: record.pointee.owner)
-            records.slab.give(back: place)
-        }
+        for place in records.expired(now: now, looking: count) { remove(place, now, &gone) }
         return gone
+    }
+
+    /// Removes the connections of machines that are gone, among `count` places. Adds their tags.
+    ///
+    /// - Returns: the place to continue at; `nil` at the end.
+    package mutating func end(
+        _ endings: EndingSet, from place: Int32, looking count: Int32, now: UInt64, _ gone: inout [Tag]
+    ) -> Int32? {
+        let (places, next) = records.places(from: place, looking: count) {
+            endings.ends($0.tuple.source, $0.tuple.destination, in: $0.zone)
+        }
+        for place in places { remove(place, now, &gone) }
+        return next
+    }
+
+    private mutating func remove(_ place: Int32, _ now: UInt64, _ gone: inout [Tag]) {
+        let record = records[place]
+        let (tuple, zone) = (record.pointee.tuple, record.pointee.zone)
+        gone.append(.connection(tuple, zone: zone))
+        index[hash(tuple, zone)] = nil
+        if record.pointee.countsForPair, pairs.add(-1, to: hash(tuple.pair, zone)) == 0 {
+            gone.append(.connection(tuple.pair, zone: zone))
+        }
+        records.digest.remove(record.pointee, now)
+        record.pointee.isTaken = false
+        record.pointee.countsForPair = false
+        records.quota.give(back: record.pointee.owner)
+        records.slab.give(back: place)
     }
 }

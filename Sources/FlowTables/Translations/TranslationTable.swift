@@ -298,6 +298,24 @@ package struct TranslationTable: ~Copyable {
         return true
     }
 
+    /// Ends the connections of clients and servers that are gone, among `count` places. Adds their tags. Their ports stay
+    /// reserved, as after expiry.
+    ///
+    /// - Returns: the place to continue at; `nil` at the end.
+    package mutating func end(
+        _ endings: EndingSet, from place: Int32, looking count: Int32, now: UInt64, _ gone: inout [Tag]
+    ) -> Int32? {
+        let (places, next) = records.places(from: place, looking: count) {
+            !$0.isReserved && endings.ends($0.original.source, $0.reply.source, in: $0.zone)
+        }
+        for place in places {
+            let record = records[place].pointee
+            gone += [.translation(record.original, zone: record.zone), .translation(record.reply, zone: record.zone)]
+            retire(records[place], now)
+        }
+        return next
+    }
+
     /// Removes expired connections among the next `count` places. Returns their tags.
     package mutating func expire(now: UInt64, looking count: Int) -> [Tag] {
         var gone: [Tag] = []

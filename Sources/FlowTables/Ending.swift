@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// An address of a zone whose machine is gone, so that its flow state ends.
+package struct Ending: Hashable, Sendable {
+    package var zone: Tag
+    /// `nil`: all addresses, because the zone's device is gone.
+    package var address: IPAddress?
+
+    package init(zone: Tag, address: IPAddress?) {
+        self.zone = zone
+        self.address = address
+    }
+}
+
+/// Endings that a table is searched for.
+package struct EndingSet: Sendable {
+    package let all: Set<Ending>
+    private let zones: Set<Tag>
+
+    package init(_ all: Set<Ending>) {
+        self.all = all
+        zones = Set(all.map(\.zone))
+    }
+
+    /// Whether a connection between two addresses ends.
+    func ends(_ one: IPAddress, _ other: IPAddress, in zone: Tag) -> Bool {
+        zones.contains(zone) && [nil, one, other].contains { all.contains(Ending(zone: zone, address: $0)) }
+    }
+}
