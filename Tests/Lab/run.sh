@@ -73,6 +73,7 @@ quiet_labs() {
     quiet script "machines that ask for IPv6 addresses" dhcp6.sh
     quiet script "a DHCP server behind a relay" relay.sh
     quiet script "connections as the world sends them" connections.sh
+    quiet script "frames that machines make up" frames.sh
     quiet script "next hops as the world has them" nexthops.sh
     [ -z "$depth" ] || quiet script "a public server under forged connections" forged.sh
     quiet script "names of machines and of the world" names.sh
