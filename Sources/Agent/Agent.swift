@@ -123,12 +123,14 @@ package final class Agent: Sendable {
                 fabric: control.fabric, bound: [:], tunnelPorts: [:], avoided: prober.avoided)
             var threads: [PacketThread] = []
             let nameConnections = SharedNameConnections()
+            let shares = TenantShares()
             try datapath.start { index in
                 let thread = PacketThread(
                     index: index, epoch: epoch, state: state, prober: prober,
                     installsStanding: index == 0 || !datapath.sharesFlows, sharesFlows: datapath.sharesFlows,
                     broadcast: { announcer.broadcast($0) },
-                    logRule: logRule, forwardQuestion: forwardQuestion, nameConnections: nameConnections)
+                    logRule: logRule, forwardQuestion: forwardQuestion, nameConnections: nameConnections, shares: shares
+                )
                 threads.append(thread)
                 return thread
             }

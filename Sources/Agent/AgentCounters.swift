@@ -24,6 +24,8 @@ package struct AgentCounters: Sendable, Equatable {
     package var strays: UInt64 = 0
     /// Flows that weren't installed, because the table was full or they had too many tags.
     package var tableFull: UInt64 = 0
+    /// Flows that weren't installed, because their tenant had all that it may have.
+    package var overFlowShare: UInt64 = 0
     /// ICMP errors, other answers and DNS questions that exceeded their rate limit.
     package var rateLimited: UInt64 = 0
     /// Packets from datapath ports without a virtual port.
@@ -32,6 +34,8 @@ package struct AgentCounters: Sendable, Equatable {
     package var logged: UInt64 = 0
     /// Log lines that exceeded the rate limit of their rule.
     package var unlogged: UInt64 = 0
+    /// Log lines that exceeded the rate limit of their tenant.
+    package var overLogShare: UInt64 = 0
     /// Packets dropped, by reason.
     package var drops: [DropReason: UInt64] = [:]
 }

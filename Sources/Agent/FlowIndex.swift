@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Simulation
+import Synchronization
 import Wire
 
 /// An installed flow.
@@ -25,6 +26,8 @@ struct FlowRecord {
     /// The first tag that belongs to a connection, in the list of own tags; -1: none.
     var firstOwn: Int32 = -1
     var isLive = true
+    /// The share that counts it; `nil` for flows of tunnels.
+    var tenantShare: TenantShare?
 }
 
 /// The flows of one packet thread, found by id and by tag.
@@ -120,7 +123,7 @@ struct FlowIndex: ~Copyable {
     /// common instance.
     mutating func put(
         _ flow: inout Flow, sample: FlowKey, now: UInt64, isStanding: Bool, tags: [Tag], own: [Tag] = [],
-        drop: DropReason? = nil, matchedRules: Int32 = -1
+        drop: DropReason? = nil, matchedRules: Int32 = -1, share tenantShare: TenantShare? = nil
     ) {
         let set = self.set(of: tags)
         flow.actions = share(flow.actions, set)
@@ -140,7 +143,8 @@ struct FlowIndex: ~Copyable {
             slot = records.take()
             let record = FlowRecord(
                 id: flow.id, sample: sample, mask: intern(flow.mask), actions: flow.actions, installed: now,
-                isStanding: isStanding)
+                isStanding: isStanding, tenantShare: tenantShare)
+            tenantShare?.flows.add(1, ordering: .relaxed)
             if slot < initialized { records[slot].pointee = record } else { records[slot].initialize(to: record) }
             initialized = max(initialized, slot + 1)
             byID[flow.id.folded] = UInt64(slot)
@@ -157,6 +161,7 @@ struct FlowIndex: ~Copyable {
         unlink(slot)
         unlinkOwn(slot)
         countFlow(records[slot].pointee.sample.inPort, -1)
+        records[slot].pointee.tenantShare?.flows.subtract(1, ordering: .relaxed)
         records[slot].pointee.isLive = false
         records[slot].pointee.actions = []
         records.give(back: slot)

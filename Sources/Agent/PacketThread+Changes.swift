@@ -93,6 +93,7 @@ extension PacketThread {
             questionBudget.removeAll()
         }
         self.epoch = epoch
+        flowShares.removeAll(keepingCapacity: true)
         ruleCounts.forgetPlaces()
         simulator = Simulator(fabric: epoch.fabric, state: state)
         noteAdvertisements()

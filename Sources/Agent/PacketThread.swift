@@ -66,6 +66,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var epoch: Epoch
     var simulator: Simulator
     var flows = FlowIndex()
+    let shares: TenantShares
+    /// Shares of the current epoch, by datapath port.
+    var flowShares: [UInt32: FlowShare] = [:]
     var standing: [Arrival: FlowID] = [:]
     var neighborQueue = NeighborQueue()
     /// Flows of an earlier run that can't be decided before a neighbor answers. They stay in the datapath meanwhile.
@@ -114,7 +117,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         broadcast: @escaping @Sendable (Message) -> Void,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
-        nameConnections: SharedNameConnections = SharedNameConnections()
+        nameConnections: SharedNameConnections = SharedNameConnections(), shares: TenantShares = TenantShares()
     ) {
         self.index = index
         self.epoch = epoch
@@ -127,6 +130,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.logRule = logRule
         self.forwardQuestion = forwardQuestion
         self.nameConnections = nameConnections
+        self.shares = shares
         simulator = Simulator(fabric: epoch.fabric, state: state)
     }
 
@@ -194,7 +198,12 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             return
         }
         var flow = decision.flow
-        track(&flow, sample: decision.sample, isStanding: isStanding)
+        let share = flowShare(of: decision.sample.inPort)
+        guard share?.hasRoom(used: flows.count) != false || flows.find(flow.id) != nil else {
+            counters.overFlowShare &+= 1
+            return
+        }
+        track(&flow, sample: decision.sample, isStanding: isStanding, share: share?.tenant)
         thread.install(flow)
         counters.installed &+= 1
     }
@@ -208,11 +217,13 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     }
 
     /// Notes the flow of the last simulation, with all that it depends on.
-    func track(_ flow: inout Flow, sample: FlowKey, isStanding: Bool) {
+    ///
+    /// - Parameter share: counts the flow if it is new.
+    func track(_ flow: inout Flow, sample: FlowKey, isStanding: Bool, share: TenantShare? = nil) {
         flows.put(
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
-            matchedRules: ruleCounts.place(of: simulator.verdict.rules, epoch.fabric))
+            matchedRules: ruleCounts.place(of: simulator.verdict.rules, epoch.fabric), share: share)
         noteConnections(of: flow.id)
         noteMissed(of: flow.id)
     }

@@ -32,7 +32,7 @@ extension PacketThread {
         }
     }
 
-    /// Writes the log lines of matched rules, within the rate limit of each.
+    /// Writes the log lines of matched rules, within the rate limits of each rule and of its tenant.
     func log(_ verdict: borrowing Verdict, _ key: FlowKey, at port: PortIndex) {
         for reference in verdict.logs {
             guard
@@ -40,6 +40,10 @@ extension PacketThread {
                 let place = epoch.fabric.rule(reference)
             else {
                 counters.unlogged &+= 1
+                continue
+            }
+            guard mayLog(for: place.chain.tenant) else {
+                counters.overLogShare &+= 1
                 continue
             }
             counters.logged &+= 1

@@ -86,6 +86,8 @@ package struct PortRecord: Sendable {
     package var side = PortSide.machine
     /// Whether it is a router's port that is linked to a ``SharedBridge`` of others.
     package var isGuest = false
+    /// Whether it has networks in ``FabricTables/granted``.
+    package var hasGrants = false
     /// Whether it is a router's port that is linked to another tenant's device, and has no default route.
     package var checksSources = false
     package var tag: Tag

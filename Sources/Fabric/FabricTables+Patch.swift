@@ -143,6 +143,7 @@ extension FabricTables {
         dhcpServers[index] = nil
         segments.remove(index)
         tunnelEnds.set(nil, of: index)
+        granted[index] = nil
         ports[Int(index)] = .none
         freePorts.append(index)
     }

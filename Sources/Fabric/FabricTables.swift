@@ -68,6 +68,8 @@ package struct FabricTables: Sendable {
     package var segments = SegmentTable()
     var tunnelEnds = TunnelEnds()
     package var sharedBridges: [Int32: SharedBridge] = [:]
+    /// Networks on another tenant's device that operators gave to routers' ports.
+    package var granted: [Int32: [Prefix]] = [:]
     /// BGP peers of uplinks' daemons. An uplink whose configuration has a snippet isn't listed, because its peers aren't known.
     package var daemonPeers: [Int32: Set<IPAddress>] = [:]
     /// Servers that routers' ports relay DHCP and DHCPv6 to.
@@ -221,6 +223,8 @@ package struct FabricTables: Sendable {
         record.isInSegment = port.segment != nil
         record.side = PortSide(port)
         tunnelEnds.set(port.vxlan, of: index)
+        record.hasGrants = !port.granted.isEmpty
+        if record.hasGrants || old.hasGrants { granted[index] = record.hasGrants ? port.granted : nil }
         record.mtu = Int32(topology.vxlanMTU(of: port) ?? 0)
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
         record.relaysDHCP = !port.dhcpRelay.isEmpty

@@ -122,9 +122,7 @@ extension Simulator {
         _ router: InPlace<RouterRecord>,
         _ packet: borrowing SimulatedPacket
     ) {
-        if port.checksSources, routedOwner(of: key.ipSource, in: router, link: index) == .another {
-            return drop(.foreignSource, at: index)
-        }
+        if port.checksSources, !acceptsSource(index, port, router) { return drop(.foreignSource, at: index) }
         let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
         translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }

@@ -34,7 +34,7 @@ import Wire
                   office: { host: h1, interface: eth3 }
             routers:
               gw:
-                links: [{ bridge: lan }, { bridge: provider/outside, name: up, address: 203.0.113.11/24 }]
+                links: [{ bridge: lan }, { bridge: provider/outside, name: up, address: 203.0.113.11/24, granted: 203.0.113.40/30 }]
                 routes: [{ to: 0.0.0.0/0, via: 203.0.113.80 }]
                 floating: { 203.0.113.21: 10.0.1.12 }
           beta:
@@ -140,7 +140,7 @@ import Wire
     }
 
     @Test func `a router sends onto a shared bridge only as itself and its own networks`() {
-        for source in ["10.0.1.14", "10.77.0.1", "203.0.113.21", "203.0.113.130"] {
+        for source in ["10.0.1.14", "10.77.0.1", "203.0.113.21", "203.0.113.130", "203.0.113.41"] {
             #expect(drop("lan/free", as: source, "gw/lan", "8.8.8.8") == nil, "\(source)")
         }
         #expect(drop("lan/good", as: "10.0.1.12", "gw/lan", "8.8.8.8") == nil)

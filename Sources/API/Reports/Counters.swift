@@ -64,6 +64,7 @@ package struct PacketCounts: Counts {
         Counter("parked", { $0.threads.parked }, parked("parked")),
         Counter("parking full", { $0.threads.parkingFull }, parked("no room")),
         Counter("flow table full", { $0.threads.tableFull }, changes("no room")),
+        Counter("over the tenant's share of flows", { $0.threads.overFlowShare }, changes("over share")),
         Counter(
             "rate limited", { $0.threads.rateLimited },
             Metric("selvage_packets_rate_limited_total", "Replies and errors over their rate limit.")),
@@ -81,6 +82,9 @@ package struct PacketCounts: Counts {
         Counter("rules logged", { $0.threads.logged }, help: "Log lines that rules wrote."),
         Counter(
             "rules not logged, too many", { $0.threads.unlogged }, help: "Log lines over the rate limit of their rule."),
+        Counter(
+            "rules not logged, over the tenant's share", { $0.threads.overLogShare },
+            help: "Log lines over the limit `logLines` of their tenant."),
     ]
 }
 

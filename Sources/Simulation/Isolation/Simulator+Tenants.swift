@@ -6,7 +6,7 @@ import Wire
 /// Sources that belong to nobody there pass, so that routed networks need no declaration.
 extension Simulator {
     /// Whom an address belongs to, as seen by the tenant that sends from it.
-    enum SourceOwner { case sender, another, nobody }
+    private enum SourceOwner { case sender, another, nobody }
 
     /// Whether a router's port may send the packet onto another tenant's bridge.
     @inline(never)
@@ -44,10 +44,23 @@ extension Simulator {
             let isOwnTenant = near.tenant != port.tenant && portRecords[Int(station.owner)].tenant == port.tenant
             return station.owner == index || isOwnTenant ? .sender : .another
         }
-        if routed == .sender { return .sender }
+        if routed == .sender || isGranted(to: index) { return .sender }
         // Operators decide which addresses a router translates to on this link. Those of another subnet than the link's
         // are no stations.
         return isSourceTranslated && routed == .nobody && !fabric.isOnLink(source, port.record) ? .sender : .another
+    }
+
+    /// Whether a router may take the packet from another tenant's device.
+    @inline(__always)
+    mutating func acceptsSource(_ index: Int32, _ port: InPlace<PortRecord>, _ router: InPlace<RouterRecord>) -> Bool {
+        routedOwner(of: key.ipSource, in: router, link: index) != .another || isGranted(to: port.peer)
+    }
+
+    /// Whether operators gave the packet's source to a router's port.
+    @inline(never)
+    private mutating func isGranted(to index: Int32) -> Bool {
+        for network in fabric.tables.granted[index] ?? [] where readsSource(in: network) { return true }
+        return false
     }
 
     /// Whether a network holds the packet's source. The flow matches the bits that decide.
@@ -66,7 +79,7 @@ extension Simulator {
     ///   - link: the port that the packet enters the router's tenant by.
     ///   - sender: the tenant that sends the packet; default: that of the link's other end.
     @inline(never)
-    mutating func routedOwner(
+    private mutating func routedOwner(
         of source: IPAddress, in router: InPlace<RouterRecord>, link: Int32, sender: Tag? = nil
     ) -> SourceOwner {
         let match = fabric.routing.lookup(source, root: source.family == .ipv6 ? router.root6 : router.root4)
