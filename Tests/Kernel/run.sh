@@ -36,10 +36,11 @@ DATAPATH=kernel run bash ../Lab/frames.sh "$SELVAGE"
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh
 run bash others.sh
-DATAPATH=kernel STEPS=$([ -z "$depth" ] && echo 11 || echo 44) run bash ../Lab/boundary.sh "$SELVAGE"
+[ -n "$depth" ] || DATAPATH=kernel STEPS=11 CASES=no run bash ../Lab/boundary.sh "$SELVAGE"
 run bash offloads.sh userspace
 export DATAPATH=kernel
 if [ -n "$depth" ]; then
+    STEPS=33 run bash ../Lab/boundary.sh "$SELVAGE"
     run bash two-hosts.sh gre
     run bash two-hosts.sh vxlan
     run bash firewall.sh

@@ -17,7 +17,9 @@ import tempfile
 import time
 
 if os.getpid() != 1:
-    os.execvp("unshare", ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, "-B", *sys.argv])
+    # unshare ignores SIGTERM while it waits, so it has to end with the caller.
+    wrapper = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    os.execvp("setpriv", [*wrapper, sys.executable, "-B", *sys.argv])
 os.environ["PATH"] += ":/usr/sbin:/sbin"
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
 
