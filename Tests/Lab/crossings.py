@@ -113,6 +113,9 @@ class Search:
         hosts.apply({"tunnel": self.tunnel, "tenants": {
             "acme": {"bridges": {"web": {"ports": ports}}},
             "beta": {"bridges": {"web": {"ports": {"victim": port("victim", "h1", VICTIM)}}}}}})
+        # The same manifest doesn't undo an unbind.
+        for name, settings in ports.items():
+            selvage(f"bind acme/web/{name} {settings['host']} vm --wait")
 
     def restart(self, how, engine):
         hosts.stop("h1", how)
