@@ -1,5 +1,5 @@
-# Reports negated commands of a shell script whose status nobody reads. `set -e` ignores those, so they can't fail a test.
-# The status is read if `||`, `&&`, `then` or `do` follows, or if the command ends a function.
+# Reports negated commands of a shell script whose status nobody reads. `set -e` ignores those, so they can't fail a
+# test. The status is read if `||`, `&&`, `then` or `do` follows, or if the command ends a function.
 function report() {
     print FILENAME ":" pending ": a negated command can't fail a script: use a function that exits, such as absent"
     failed = 1

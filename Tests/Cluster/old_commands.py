@@ -8,9 +8,9 @@ from cluster import Cluster, wait_for
 NETWORK = "tenants: { scripted: { bridges: { lan: { subnet: 10.7.0.0/24, ports: [a, b] } } } }\n"
 READING = (
     "status", "topology", "export", "flows", "tunnels", "datapath", "rules", "state list", "state peers", "bgp status",
-    "cluster list", "cluster status", "cluster certs", "cluster keys list", "cluster token --list", "describe bridge t/web",
-    "get bridges", "get routers", "get ports", "get hosts", "get zones", "get security-groups", "get tenants", "get nodes",
-    "get ports --device t/web -o json", "cluster status -o json",
+    "cluster list", "cluster status", "cluster certs", "cluster keys list", "cluster token --list", "get nodes",
+    "get bridges", "get routers", "get ports", "get hosts", "get zones", "get security-groups", "get tenants",
+    "describe bridge t/web", "get ports --device t/web -o json", "cluster status -o json",
 )
 
 
@@ -46,4 +46,5 @@ def use_old_command(old, new, directory, node):
         found = wait_for(lambda: restored.ask("restored", "export"), 30, "a leader of the restored cluster")
     finally:
         restored.stop()
-    assert found.partition("\ntenants:")[2] == exported.partition("\ntenants:")[2] != "", "the old command's snapshot lacks objects"
+    tenants = exported[exported.index("\ntenants:"):]
+    assert found.endswith(tenants), "the old command's snapshot lacks objects"

@@ -7,7 +7,7 @@ from cluster import wait_for
 
 
 class Pings:
-    """Fifty pings a second from a machine to an address. Late answers count as answers, so a busy machine loses none."""
+    """Fifty pings a second from a machine to an address. Late answers count, so a busy machine loses none."""
 
     def __init__(self, machine, address, file):
         self.file = file
@@ -36,7 +36,7 @@ class Pings:
         self.steps.append((self.settle(), step, may_lose))
 
     def finish(self):
-        """Fails for a ping that was answered twice, or lost in a step that may lose none. Returns how many were sent and lost."""
+        """Fails for a ping that was answered twice, or lost where none may be. Returns the counts of sent and lost."""
         self.begin("the end")
         self.end()
         answers = self.answers()

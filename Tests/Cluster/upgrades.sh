@@ -1,10 +1,13 @@
 #!/bin/bash
-# Upgrades from releases, with both tunnel protocols and both engines.   upgrades.sh BINARY VERSION...
+# Upgrades from releases, with both tunnel protocols and both engines; then credentials with their commands.
+#   upgrades.sh BINARY VERSION...
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "$0")"
+releases=()
 for version in "${@:2}"; do
     old=$(./build-release "$version")
+    releases+=("$old")
     for tunnel in vxlan gre; do
         echo "== from $version, $tunnel"
         TUNNEL=$tunnel DATAPATH=userspace /usr/bin/python3 upgrade.py "$binary" "$old"
@@ -15,3 +18,4 @@ for version in "${@:2}"; do
         fi
     done
 done
+/usr/bin/python3 credentials.py "$binary" "${releases[@]}"

@@ -38,7 +38,8 @@ crashing_example() {
 }
 
 passed=0
-# expect WHAT STATUS TRIES PATTERN COMMAND...: a run of this unit ends with the status after so many tries, and prints the pattern.
+# expect WHAT STATUS TRIES PATTERN COMMAND...: a run of this unit ends with the status after so many tries, and prints
+# the pattern.
 expect() {
     local what=$1 expected="$2 $3" pattern=$4 found work
     shift 4

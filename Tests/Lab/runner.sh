@@ -3,8 +3,8 @@
 #   work     a directory with the binary as `selvage`, which other users can read
 #   scripts  the directory of the tests
 #   depth    empty, or `full`
-# A unit is a command that can be run again: a script, or a lab with all that is checked in it. A unit runs again alone if it ran beside
-# others and failed by `fail_timed`. Every other failure is final, and so is a crash.
+# A unit is a command that can be run again: a script, or a lab with all that is checked in it. A unit runs again alone
+# if it ran beside others and failed by `fail_timed`. Every other failure is final, and so is a crash.
 : "${work:?}" "${scripts:?}" "${depth?}"
 # shellcheck source=Tests/Lab/verdicts.sh
 . "$(dirname "${BASH_SOURCE[0]}")/verdicts.sh"
@@ -42,7 +42,8 @@ script() {
     run "$1" timeout --foreground $seconds env "${@:3}" bash "$scripts/$2" "$work/selvage"
 }
 
-# whole COMMAND...: notes that it began, and that it ran to its end: a shell that dies in between must not pass for a success.
+# whole COMMAND...: notes that it began, and that it ran to its end: a shell that dies in between must not pass for a
+# success.
 whole() {
     echo "$*" >>"$work/begun"
     "$@"
@@ -52,7 +53,8 @@ whole() {
 # leaves_nothing LAB [COMMAND...]: ends a lab, whose nodes must not have crashed; the command runs it as another user.
 leaves_nothing() {
     end_lab "$1" "${@:2}" "$work/selvage" || return
-    if pgrep -af "lab [s]upervise.*$1 " || compgen -G "/run/selvage-labs/$1" || compgen -G "/tmp/selvage-labs-*/$1"; then
+    if pgrep -af "lab [s]upervise.*$1 " ||
+        compgen -G "/run/selvage-labs/$1" || compgen -G "/tmp/selvage-labs-*/$1"; then
         return 1
     fi
 }
