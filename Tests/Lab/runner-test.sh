@@ -8,6 +8,8 @@ base=$(mktemp -d)
 chmod 755 "$base"
 trap 'rm -rf "$base"' EXIT
 export LIB=$lib LAB=test-runner-$$
+# A debug build would print a backtrace, which takes long. The crash must be seen without one.
+export SWIFT_BACKTRACE=enable=no
 unprivileged=(setpriv --reuid=nobody --regid=nogroup --clear-groups env -u XDG_RUNTIME_DIR HOME=/nonexistent)
 printf 'tenants: { t: { bridges: { b: {} } } }\nlab: { hosts: [h1] }\n' >"$base/net.yaml"
 
