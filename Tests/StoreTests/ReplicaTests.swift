@@ -67,7 +67,7 @@ import Topology
         let cluster = try await TestCluster.of(3)
         let leader = try await cluster.leader()
         let other = try #require(cluster.running.first { $0.id != leader.id })
-        // A lease takes one more block each time it is done. With so many under way, some reach the log and are sent again.
+        // A lease takes one more block each time it is done. With so many under way, some may be sent twice.
         let clients = 32
         let leasesPerClient = 16
         let lease = Transaction.Operation.lease(pool: "pool", blocks: 0..<1024, count: 1, other.id)
@@ -90,6 +90,24 @@ import Topology
         // And back again.
         let returned = try await cluster.start(leader.id.value)
         try await cluster.wait("the old leader follows") { returned.state.digest == other.state.digest }
+        await cluster.stopAll()
+    }
+
+    @Test func `a change that is in the log twice is done once`() async throws {
+        let cluster = try await TestCluster.of(2)
+        let leader = try await cluster.leader()
+        let other = try #require(cluster.running.first { $0.id != leader.id }).id
+        await cluster.stop(other.value)
+        // The leader appends it, and can't commit it. Only this node can win the next election, and then sends it again.
+        let lease = Transaction.Operation.lease(pool: "pool", blocks: 0..<8, count: 1, leader.id)
+        async let pending = leader.submit([lease], timeout: .seconds(60))
+        try await cluster.wait("no leader") { leader.agreement.leader == nil }
+        try await cluster.start(other.value)
+        let outcome = try await pending
+        #expect(wasDone(outcome))
+        // This one follows the second copy in the log.
+        _ = try await leader.submit([bridge("after")], timeout: .seconds(30))
+        #expect(leader.state.leases["pool"]?.first?.blocks == [0])
         await cluster.stopAll()
     }
 
