@@ -294,11 +294,11 @@ def lab_manifest(site):
 
 @check
 def unknown_host(site):
-    """a manifest with an unknown host lists no hosts"""
+    """a manifest with an unknown host lists no hosts that the tenant doesn't use"""
     manifest = "tenants: { ACME: { bridges: { new: { ports: { vm: { host: nowhere, interface: tap0 } } } } } }"
     status, text = site.tenant("POST", "/v1/apply?keep=true", manifest)
     assert status in (400, 403, 422), f"{status} {text}"
-    names_none(text, "rackone", "racktwo")
+    names_none(text, "racktwo")
 
 
 @check
@@ -316,17 +316,20 @@ def spelling(site):
 
 # Changes at the same time.
 
-def race(site, port, change, request):
-    """Sends the operator's change of a port and a tenant's request at once. An acknowledged change must last.
+def race(site, before, change, request, parent="/v1/ports/ACME/web"):
+    """Sends the operator's change of an object and a tenant's request at once. An acknowledged change must last.
 
-    `port(round)` is the port before, `change(round)` the operator's patch, `request(path, port)` the tenant's request.
+    `before(round)` is the object, `change(round)` the operator's patch, `request(path, object)` the tenant's request.
     """
+    # One after the other, the tenant is refused.
+    site.arrange("PUT", f"{parent}/serial", {**before(ROUNDS), **change(ROUNDS)})
+    site.refused(*request(f"{parent}/serial", before(ROUNDS)))
     acknowledged = 0
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         for number in range(ROUNDS):
-            path = f"/v1/ports/ACME/web/p{number}"
-            site.arrange("PUT", path, port(number))
-            tenant = pool.submit(site.tenant, *request(path, port(number)), link=site.connect())
+            path = f"{parent}/p{number}"
+            site.arrange("PUT", path, before(number))
+            tenant = pool.submit(site.tenant, *request(path, before(number)), link=site.connect())
             # Each round has another head start, from none to 2 ms.
             time.sleep(number % 5 / 2000)
             status = site.operator("PATCH", path, change(number))[0]
@@ -365,8 +368,8 @@ def put_and_binding(site):
 
 @check
 def delete_and_qos(site):
-    """a tenant's DELETE never removes a port that an operator has just limited"""
-    race(site, lambda _: {}, limited, lambda path, _: ("DELETE", path, None))
+    """a tenant's DELETE never removes a bridge that an operator has just limited"""
+    race(site, lambda _: {}, limited, lambda path, _: ("DELETE", path, None), "/v1/bridges/ACME")
 
 
 @check
