@@ -77,8 +77,12 @@ def restart(c, name, binary):
         c.processes[name].wait(20)
     c.kill(name)
     c.binary = binary
-    c.start(name)
-    wait_for(lambda: c.get(name, "/readyz")[0] == 200, 20, f"{name} is back")
+    c.start(name, wait=False)
+    try:
+        # User-Mode Linux has one slow processor for all nodes and the writer.
+        wait_for(lambda: c.get(name, "/readyz")[0] == 200, 120 if DATAPATH == "kernel" else 20, f"{name} is back")
+    except AssertionError as error:
+        raise AssertionError(f"{error}; its log:\n{c.log(name)[-2000:]}") from None
     begin(f"{name} runs as {binary}")
 
 
