@@ -261,8 +261,9 @@ let package = Package(
         tests(
             "Endpoints",
             [
-                "Wire", "Fields", "Topology", "Manifest", "Fabric", "Simulation", "Consensus", "Store", "TLS", "HTTP", "API",
-                "Machines", "Neutron", .product(name: "NIOCore", package: "swift-nio"),
+                "Wire", "Fields", "Topology", "Manifest", "Fabric", "Simulation", "Consensus", "Store", "TLS", "HTTP",
+                "API",
+                "Machines", "Neutron", "Linux", .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ]),
         tests("Command", ["Endpoints", "API"]),

@@ -21,7 +21,7 @@ enum Neighborhood {
             routers:
               edge:
                 links: [{ bridge: outside, name: veiled-leg, address: 203.0.113.2/24 }]
-            mirrors: { veiled-copy: { from: [outside/veiled-server], to: acme/web/tap } }
+            mirrors: { veiled-copy: { from: [sec/veiled-spare], to: acme/web/tap } }
           veiled-beta:
             chains: { veiled-chain: [{ action: accept }] }
             bridges:

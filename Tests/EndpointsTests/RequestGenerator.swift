@@ -26,6 +26,8 @@ struct RequestGenerator {
     private let macs: [MACAddress]
     /// Names of the scene's objects, also in their short forms, by their number of parts.
     private let names: [Int: [String]]
+    /// The tenant's objects that touch the world outside of it, or can: routers, mirrors, cables and links to others.
+    private let outer: [ObjectKey]
     private static let numbers = [0, 10, 100, 200]
 
     /// Objects with every field that manifests have.
@@ -40,7 +42,13 @@ struct RequestGenerator {
         self.scene = scene
         self.addresses = addresses
         self.macs = macs
-        let all = scene.keys.sorted().map { $0.name.split(separator: "/") }
+        outer = scene.keys.sorted().filter { key in
+            guard key.tenant == tenant else { return false }
+            guard let port = scene[key]?.as(Port.self) else { return [Router.kind, Mirror.kind].contains(key.kind) }
+            return port.host != nil && port.vlan != .access(0) || port.peer.map { $0.device.tenant != tenant } == true
+        }
+        let favored = Array(repeating: outer.filter { $0.kind == Port.kind }, count: 8).joined()
+        let all = (scene.keys.sorted() + favored).map { $0.name.split(separator: "/") }
         let tails = all.flatMap { parts in parts.indices.map { parts[$0...] } }
         names = Dictionary(grouping: tails, by: \.count).mapValues { $0.map { $0.joined(separator: "/") } }
         // The scene's values are valid here, so they count several times.
@@ -87,23 +95,25 @@ struct RequestGenerator {
     }
 
     /// A record with one field changed, at any depth.
-    private mutating func changed(_ record: Value, _ keys: [Key]) -> Value {
-        let keys = keys.written(in: .api)
-        let present = keys.filter { record[$0.apiName] != nil }
-        let key = pick(present.isEmpty || chance(50) ? keys : present)
+    private mutating func changed(_ record: Value, _ all: [Key]) -> Value {
+        let keys = all.written(in: .api)
+        let present = keys.filter { record[$0.apiName]?.items.isEmpty == false }
+        let key = pick(present.isEmpty || chance(35) ? keys : present)
         var result = record
-        let own = record[key.apiName]
+        // Most variations leave a value as it is.
+        for _ in 0..<8 where result == record { result[key.apiName] = changed(record[key.apiName], of: key) }
+        return result
+    }
+
+    private mutating func changed(_ own: Value?, of key: Key) -> Value? {
         if let own, own.isArray, !own.items.isEmpty, !key.inner.isEmpty, chance(40) {
             var items = own.items
             let index = pick(Array(items.indices))
             items[index] = changed(items[index], key.inner)
-            result[key.apiName] = .array(items)
-        } else if let own, chance(60) {
-            result[key.apiName] = chance(85) ? varied(own) : nil
-        } else if let list = samples[key.help] {
-            result[key.apiName] = varied(pick(list))
+            return .array(items)
         }
-        return result
+        if let own, chance(70) { return chance(92) ? varied(own) : nil }
+        return samples[key.help].map { varied(pick($0)) }
     }
 
     // MARK: - Requests
@@ -112,12 +122,8 @@ struct RequestGenerator {
     private mutating func key(in topology: Topology) -> ObjectKey {
         let all = Set(topology.keys + scene.keys).sorted()
         let own = all.filter { $0.tenant == tenant }
-        let outer = own.filter {
-            guard let port = scene[$0]?.as(Port.self) else { return [Router.kind, Mirror.kind].contains($0.kind) }
-            return port.vlan != .access(0) || port.peer.map { $0.device.tenant != tenant } == true
-        }
         if chance(8) { return pick(all) }
-        let key = pick(chance(60) ? outer : own)
+        let key = pick(chance(70) ? outer : own)
         return chance(90) ? key : ObjectKey(key.kind, key.name + "2") ?? key
     }
 

@@ -30,7 +30,7 @@ import Wire
                 let before = site.topology
                 let request = generator.next(in: before)
                 let answer = await acme.send(request.method, request.path, request.body)
-                var crossing = await Self.disclosure(by: answer, to: request, acme)
+                var crossing = await Self.disclosure(by: answer, to: request, after: history, acme)
                 if site.topology.revision != before.revision {
                     history.append(request)
                     changes += 1
@@ -53,13 +53,19 @@ import Wire
     }
 
     /// Describes what an answer tells about others: a name, or whether one exists.
-    private static func disclosure(by answer: Site.Answer, to request: RequestGenerator.Request, _ client: Client) async
+    ///
+    /// - Parameter history: earlier changes. Rules may store any name, and answers repeat it.
+    private static func disclosure(
+        by answer: Site.Answer, to request: RequestGenerator.Request, after history: [RequestGenerator.Request],
+        _ client: Client
+    ) async
         -> String?
     {
         let sent = request.description
         if answer.status >= 500 { return "status \(answer.status): \(answer.text)" }
+        let known = sent + history.map(\.body).joined()
         let words = answer.text.split { !$0.isLetter && $0 != "-" }
-        if let name = words.first(where: { $0.contains("veiled") && !sent.contains($0) }) {
+        if let name = words.first(where: { $0.contains("veiled") && !known.contains($0) }) {
             return "the answer names \(name): \(answer.text)"
         }
         guard answer.status >= 400, sent.contains("veiled") else { return nil }

@@ -43,13 +43,13 @@ import Topology
         ("ports/acme/floor/wall", #"{"trunk": {"vlans": [200]}}"#, false),
         ("ports/acme/floor/wall", #"{"trunk": {"native": 100}}"#, false),
         ("ports/acme/floor/wall", #"{"segment": "lan", "preference": 5}"#, false),
-        ("ports/acme/web/spare", #"{"host": "h1", "vxlan": {"vni": 5, "vteps": "198.51.100.7"}}"#, false),
+        ("ports/acme/web/spare", #"{"host": "h1", "vxlan": {"vni": 5, "udp": 8472, "vteps": "198.51.100.7"}}"#, false),
         ("ports/acme/web/vm2", #"{"services": [{"through": ["floor/wall"], "vlan": 100}]}"#, true),
         ("ports/acme/web/vm2", #"{"services": [{"through": ["floor/wall"], "vlan": 200}]}"#, false),
         ("ports/acme/web/vm2", #"{"services": [{"through": ["floor/wall"]}]}"#, false),
         // Links to others
         ("ports/acme/gw/provider-outside", #"{"enabled": false, "inbound": "web"}"#, true),
-        ("ports/acme/gw/provider-outside", #"{"addresses": ["203.0.113.1/24"]}"#, false),
+        ("ports/acme/gw/provider-outside", #"{"addresses": ["203.0.113.99/24", "2001:db8::11/64"]}"#, false),
         ("ports/acme/gw/provider-outside", #"{"addresses": ["203.0.113.11/16", "2001:db8::11/64"]}"#, false),
         ("ports/acme/gw/provider-outside", #"{"mac": "02:00:00:00:00:01"}"#, false),
         ("ports/acme/gw/provider-outside", #"{"granted": ["203.0.113.0/24"]}"#, false),
@@ -62,8 +62,8 @@ import Topology
             "routers/acme/gw",
             #"{"floating": [{"address": "8.8.8.8", "target": "10.0.1.12", "port": "provider-edge"}]}"#, false
         ),
-        ("routers/acme/gw", #"{"vips": [{"address": "203.0.113.11", "port": ["80"], "pool": "www"}]}"#, true),
-        ("routers/acme/gw", #"{"vips": [{"address": "203.0.113.99", "port": ["80"], "pool": "www"}]}"#, false),
+        ("routers/acme/gw", #"{"vips": [{"address": "203.0.113.11", "ports": ["80"], "pool": "www"}]}"#, true),
+        ("routers/acme/gw", #"{"vips": [{"address": "203.0.113.99", "ports": ["80"], "pool": "www"}]}"#, false),
         (
             "routers/acme/gw", #"{"nat": [{"match": {"destination": "203.0.113.99"}, "action": "dnat 10.0.1.11"}]}"#,
             false
@@ -102,10 +102,11 @@ import Topology
 
     /// Sends a request in each role, and draws the scene again after each change.
     private func check(
-        _ site: Site, _ note: String, isTenants: Bool, _ send: (Client) async throws -> Site.Answer
+        _ site: Site, _ note: String, isTenants: Bool, except: AccessRole = .tenant(""),
+        _ send: (Client) async throws -> Site.Answer
     ) async throws {
         let scene = site.topology
-        for (role, status) in Self.roles {
+        for (role, status) in Self.roles where role != except {
             let before = site.topology.revision
             let answer = try await send(site.client(role))
             let expected = status ?? (isTenants ? 200 : 403)
@@ -160,12 +161,15 @@ import Topology
             let unchanged = await acme.apply(export)
             #expect(unchanged.status == 200 && unchanged.json["items"] == [], "\(unchanged.text)")
             let edits = [
-                ("10.0.1.12/24", "10.0.1.99/24", true), ("203.0.113.11/24", "203.0.113.1/24", false),
+                ("10.0.1.12/24", "10.0.1.99/24", true), ("203.0.113.11/24", "203.0.113.99/24", false),
                 ("203.0.113.21", "203.0.113.99", false), ("203.0.113.21", "203.0.113.33", true),
                 ("native: none", "native: 100", false), ("provider/sec/ids", "acme/web/tap", false),
             ]
             for (old, new, isTenants) in edits {
-                try await check(site, new, isTenants: isTenants) { await $0.apply(export.replacing(old, with: new)) }
+                // For another tenant, the devices that the links lead to don't exist.
+                try await check(site, new, isTenants: isTenants, except: .tenant("veiled-beta")) {
+                    await $0.apply(export.replacing(old, with: new))
+                }
             }
         }
     }

@@ -86,7 +86,10 @@ final class Site: ReplicatedNode {
         }
     }
 
-    func client(_ role: AccessRole?) -> Client { Client(self, role) }
+    /// - Parameter onIdentify: called whenever a request's credential is checked.
+    func client(_ role: AccessRole?, onIdentify: @escaping @Sendable () -> Void = {}) -> Client {
+        Client(self, role, onIdentify)
+    }
 
     func apply(_ manifest: String) async -> Answer { await client(.operator).apply(manifest) }
 }
@@ -95,11 +98,14 @@ final class Site: ReplicatedNode {
 struct Client: Sendable {
     private let responder: APIResponder
 
-    fileprivate init(_ site: Site, _ role: AccessRole?) {
+    fileprivate init(_ site: Site, _ role: AccessRole?, _ onIdentify: @escaping @Sendable () -> Void) {
         responder = APIResponder(
             ObjectEndpoints(node: site).all + RuleEndpoints(node: site).all + ChangeEndpoints(node: site).all,
             foreign: NeutronEndpoints(node: site, isLocal: false).endpoint,
-            identify: { _ in Caller(name: "the caller", role: role) })
+            identify: { _ in
+                onIdentify()
+                return Caller(name: "the caller", role: role)
+            })
     }
 
     @discardableResult

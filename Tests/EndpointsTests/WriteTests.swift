@@ -1,25 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fields
+import Linux
 import Store
+import Synchronization
 import Testing
 import Topology
 
+@testable import HTTP
+
 @Suite struct WriteTests {
-    @Test(arguments: ["PUT", "PATCH", "DELETE"])
-    func `a tenant's change never undoes an operator's that overlaps it`(_ method: String) async throws {
+    /// The credential is checked at the head, at the body, and after the state was read. The operator comes in at each.
+    @Test(arguments: ["PUT", "PATCH", "DELETE"], 1...3)
+    func `a tenant's change never undoes an operator's that overlaps it`(_ method: String, _ moment: Int) async throws {
         try await Site.with(Neighborhood.manifest) { site in
-            let (acme, admin) = (site.client(.tenant("acme")), site.client(.operator))
-            for round in 0..<30 {
-                let path = "/v1/bridges/acme/race\(round)"
-                await admin.call("PUT", path, [:])
-                async let limited = admin.call("PATCH", path, ["qos": ["ingress": "10M"]])
-                async let changed = acme.call(method, path, method == "DELETE" ? nil : ["enabled": false])
-                let (operators, tenants) = await (limited, changed)
-                #expect([200, 403].contains(tenants.status), "\(tenants.text)")
-                let after = await admin.call("GET", path)
-                #expect(operators.status == 404 || after.json["qos"] != nil, "round \(round): \(after.text)")
+            let admin = site.client(.operator)
+            let path = "/v1/bridges/acme/race"
+            await admin.call("PUT", path, [:])
+            let checks = Atomic(0)
+            let acme = site.client(.tenant("acme")) {
+                guard checks.add(1, ordering: .relaxed).newValue == moment else { return }
+                let status = Linux.Reply<Int>()
+                Task.detached { status.put(await admin.call("PATCH", path, ["qos": ["ingress": "10M"]]).status) }
+                #expect(status.take() == 200)
             }
+            // The tenant's request blocks, so it needs a thread outside of Swift's pool.
+            let thread = try SerialThread("tenant")
+            defer { thread.finish() }
+            let answer = await Task(executorPreference: ThreadExecutor(thread.add)) {
+                await acme.call(method, path, method == "DELETE" ? nil : ["enabled": false])
+            }.value
+            #expect(answer.status == (method == "PATCH" ? 200 : 403), "\(answer.text)")
+            #expect(await admin.call("GET", path).json["qos"] != nil)
         }
     }
 
@@ -83,7 +95,7 @@ import Topology
         ("entries", 1, "address-groups/acme/office", #"{"addresses": ["10.0.2.0/24", "10.0.3.1"]}"#),
         (
             "floatingAddresses", 1, "routers/acme/gw",
-            #"{"floating": [{"address": "203.0.113.21", "target": "10.0.1.11"}, {"address": "203.0.113.33", "target": "10.0.1.12"}], "vips": [{"address": "10.0.1.80", "port": ["80"], "pool": "www"}]}"#
+            #"{"floating": [{"address": "203.0.113.21", "target": "10.0.1.11"}, {"address": "203.0.113.33", "target": "10.0.1.12"}], "vips": [{"address": "10.0.1.80", "ports": ["80"], "pool": "www"}]}"#
         ),
     ])
     func `a limit refuses a tenant's growth, and nothing else`(

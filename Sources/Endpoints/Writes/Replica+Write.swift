@@ -156,9 +156,10 @@ extension Draft {
     package mutating func edit<Result>(_ plan: (inout TopologyEdit) throws -> Result) rethrows -> Result {
         var edit = TopologyEdit(topology)
         let result = try plan(&edit)
-        for key in edit.changed {
-            if let object = edit.topology[key] { put(object) } else { delete(key) }
-        }
+        let keys = edit.changed
+        // Deletions first: a bridge may take the name of a router.
+        for key in keys where edit.topology[key] == nil { delete(key) }
+        for case let object? in keys.map({ edit.topology[$0] }) { put(object) }
         return result
     }
 }
