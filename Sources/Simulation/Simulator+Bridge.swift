@@ -87,6 +87,15 @@ extension Simulator {
         leave(out, from: index, packet)
     }
 
+    /// Whether a frame from outside is in a VLAN that its port carries. Other VLANs of a cable aren't the tenant's, so
+    /// they must not reach its mirrors and services either.
+    mutating func isInOwnVLAN(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
+        guard index == ingressPort, !port.isRouter else { return true }
+        let bridge = bridgeRecords[Int(port.device)]
+        depend(on: bridge.stationsTag)
+        return classify(port, bridge) != nil
+    }
+
     /// The VLAN of a frame inside the bridge; `nil`: the port doesn't accept the frame.
     private mutating func classify(_ port: InPlace<PortRecord>, _ bridge: InPlace<BridgeRecord>) -> UInt16? {
         guard bridge.isVLANAware else {

@@ -11,7 +11,7 @@ import Wire
 /// | 1. admission: loops, disabled and standby ports | these packets are neither answered nor mirrored |
 /// | 2. return from a service | the packet is another port's, and continues at that port's stage 7 or E |
 /// | 3. source check of security groups | no later stage sees a forged source |
-/// | 4. mirrors | they copy what filters drop |
+/// | 4. mirrors | they copy what filters drop, but not VLANs that the port doesn't carry |
 /// | 5. the bridge's responders, the uplink's daemon | no filter keeps a machine from DHCP, or a peer from BGP |
 /// | 6. DSCP mark | it applies on the way to services, too |
 /// | 7. services in line | they see all that the machine sends |
@@ -61,6 +61,9 @@ extension Simulator {
             guard passesGuard(port.record, at: index, packet) else { return }
         }
         // 4. Mirrors
+        if !fabric.tables.mirrors.isEmpty || port.hasServiceChain, !isBack, !isInOwnVLAN(index, port) {
+            return drop(.vlanNotAllowed, at: index)
+        }
         if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
         // 5. Responders and daemon
         if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
