@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
+import Fabric
 import Fields
 import Linux
 import Store
 import Synchronization
 import Testing
 import Topology
+import Wire
 
 @testable import HTTP
 
@@ -83,6 +85,20 @@ import Topology
             port.attachment = .exterior(host: "h1", interface: "eth0")
             try await site.replica.write { $0.put(TopologyObject(port)) }.get()
             #expect(await admin.call("PATCH", "/v1/ports/acme/web/vm2", ["enabled": false]).status == 200)
+        }
+    }
+
+    @Test func `a tenant can't choose a name that has the tag of another's`() async throws {
+        let bridges = ["veiled-beta/cjfaBhnIlPBNJ", "acme/GKCJpnkICLBAB"]
+        let ports = ["veiled-beta/veiled-web/daBccnHIJlFnJ", "acme/web/kceiAkPBFioaG"]
+        #expect(Set(bridges.compactMap { DevicePath($0) }.map(Wire.Tag.bridge)).count == 1)
+        #expect(Set(ports.compactMap { PortPath($0) }.map(Wire.Tag.port)).count == 1)
+        try await Site.with(Neighborhood.manifest) { site in
+            for (kind, names) in [("bridges", bridges), ("ports", ports)] {
+                #expect(await site.client(.operator).call("PUT", "/v1/\(kind)/\(names[0])", [:]).status == 201)
+                let answer = await site.client(.tenant("acme")).call("PUT", "/v1/\(kind)/\(names[1])", [:])
+                #expect(answer.status == 422 && answer.text.contains("choose another name"), "\(answer.text)")
+            }
         }
     }
 

@@ -25,6 +25,7 @@ extension Draft {
         try refuseUngrantedAddresses(call.caller)
         try refuseContestedAddresses(hidesOthers: true)
         try bound(byLimitsOf: tenant)
+        try refuseCollidingNames()
     }
 
     private mutating func refuseHiddenSecret(_ key: ObjectKey) throws(APIError) {
