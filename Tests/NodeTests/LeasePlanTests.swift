@@ -79,6 +79,16 @@ struct LeasePlanTests {
         #expect(plan.usable.isEmpty)
     }
 
+    @Test func `a return stays unsettled until the cluster has refused it or lists the blocks no longer`() {
+        var plan = plan(leasing: [1, 2, 3])
+        plan.beginReturn(of: [3, 2], to: "p")
+        #expect(plan.unsettledReturns == ["p": [2, 3]])
+        _ = plan.cancelReturn(of: [2], to: "p")
+        #expect(plan.unsettledReturns == ["p": [3]])
+        _ = plan.follow(["p": [1, 2]])
+        #expect(plan.unsettledReturns.isEmpty)
+    }
+
     @Test func `blocks are leased ahead of need only where more than two are free for each host`() {
         #expect(!LeasePlan.isAmple(free: 6, hosts: 3))
         #expect(LeasePlan.isAmple(free: 7, hosts: 3))

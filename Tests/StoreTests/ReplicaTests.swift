@@ -125,6 +125,19 @@ import Topology
         await cluster.stopAll()
     }
 
+    @Test func `a change that is in the log of a node that stops has an unknown outcome`() async throws {
+        let cluster = try await TestCluster.of(2)
+        let leader = try await cluster.leader()
+        await cluster.stop(3 - leader.id.value)
+        let before = try await leader.status().last
+        async let outcome = leader.submit([bridge("b")], timeout: .seconds(60))
+        try await cluster.wait("the entry") { try await leader.status().last != before }
+        await cluster.stopAll()
+        var failure: StoreRefusal?
+        do { _ = try await outcome } catch { failure = error as? StoreRefusal }
+        #expect(failure == .unknownOutcome)
+    }
+
     @Test func `a node that joins late gets a snapshot, in pieces`() async throws {
         var options = RaftOptions()
         options.trailingEntries = 50
