@@ -265,6 +265,9 @@ package struct Simulator: ~Copyable {
                 verdict.learned.append(.translation(use, flags: original.tcpFlags))
             }
         } else {
+            // A blocked connection with a forged source would let the forger's own packets in.
+            unvouched &= ~vouchable
+            if unvouched != 0 { forgetUnvouched() }
             verdict.connections.removeAll { !$0.isBlocked }
             for use in verdict.connections {
                 let flags = UInt16(ConnectionFlags.blocked)

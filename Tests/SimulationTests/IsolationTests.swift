@@ -7,8 +7,8 @@ import Testing
 import Topology
 import Wire
 
-/// The borders between machines, tenants and hosts. ``FrameSearchTests`` looks for what crosses them; these cases also show
-/// what has to pass.
+/// The borders between machines, tenants and hosts. ``FrameSearchTests`` looks for what crosses them; these cases also
+/// show what has to pass.
 @Suite struct IsolationTests {
     static let drawing = """
         hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
@@ -103,6 +103,14 @@ import Wire
         #expect(drop("lan/free", as: "10.0.1.99", "lan/shut", "10.0.1.13") == .filtered)
         #expect(drop("lan/shut", as: "10.0.1.13", "lan/bad", "10.0.1.11", ports: (53, 4000)) == nil)
         #expect(drop("lan/bad", as: "10.0.1.11", "lan/shut", "10.0.1.13") == nil)
+    }
+
+    @Test func `a forged datagram that a closed group drops doesn't open it either`() throws {
+        // A guarded port without addresses may use any.
+        let host = try Host(Self.drawing.replacing("address: 10.0.1.14/24", with: "security: open"))
+        let forged = datagram("lan/free", as: "10.0.1.13", "lan/shut", "10.0.1.99", ports: (53, 4000))
+        let answer = datagram("lan/free", as: "10.0.1.99", "lan/shut", "10.0.1.13")
+        for frame in [forged, answer] { #expect(host.carry(frame, at: "acme/lan/free").drop == .filtered) }
     }
 
     @Test func `machines may use the hosts' addresses among themselves, but not toward a cable`() {
