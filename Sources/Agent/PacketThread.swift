@@ -164,7 +164,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         }
     }
 
-    /// Decides a packet that arrived by tunnel, and installs the flow. The datapath has checked that its source is a host.
+    /// Decides a packet that arrived by tunnel, and installs the flow. The datapath has checked that its source is a
+    /// host.
     func decideArrival(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> [Action] {
         counters.simulated &+= 1
         simulator.simulateArrival(

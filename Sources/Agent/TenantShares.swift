@@ -38,8 +38,8 @@ struct FlowShare {
     /// `nil`: no limit.
     let limit: Int?
 
-    /// Whether the tenant may have one more flow. A limit of half a thread's table or more counts only while that table is
-    /// half full: until then no other tenant lacks room.
+    /// Whether the tenant may have one more flow. A limit of half a thread's table or more counts only while that table
+    /// is half full: until then no other tenant lacks room.
     ///
     /// - Parameter used: number of flows of the thread.
     func hasRoom(used: Int) -> Bool {

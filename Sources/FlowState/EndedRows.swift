@@ -9,8 +9,8 @@ import Wire
 /// Each host removes such rows itself when it adopts the topology. No message deletes a row, so hosts that lag and the
 /// journal would bring them back. This table refuses them.
 ///
-/// A host that lags also removes the first rows of the next machine with the address. These are accepted again once they
-/// were used ``StateLimits/endedGraceMilliseconds`` after the end, which rows of the old machine never are.
+/// A host that lags also removes the first rows of the next machine with the address. These are accepted again once
+/// they were used ``StateLimits/endedGraceMilliseconds`` after the end, which rows of the old machine never are.
 final class EndedRows: Sendable {
     /// An ending and its time, in milliseconds by the clock of stamps.
     typealias Entry = (ending: Ending, milliseconds: UInt64)

@@ -223,8 +223,8 @@ extension Simulator {
         // Each copy has its own path and its own count of entered ports. `portsEnteredByAll` limits the work for all.
         let entered = portsEntered
         let through = traversedCount
-        // Other hosts deliver a flood without looking at it. If some of their ports must not get this frame, each of the
-        // others gets a copy of its own.
+        // Other hosts deliver a flood without looking at it. If some of their ports must not get this frame, each of
+        // the others gets a copy of its own.
         let isSplit = bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
         let split = isSplit ? fabric.tables.portsOfBridge[Int(device)] : []
         for offset in 0..<(isSplit ? split.count : Int(bridge.floodPortCount)) {

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A machine of frames.sh. Each line of its input describes a frame to send. Packets carry a word, and it prints those it gets.
+"""A machine of frames.sh. It sends a frame for each line of its input, and prints the words in the frames it gets.
 
 Usage: frames.py [UDP_PORT | all]...     all: also frames that this machine's stack doesn't accept
 """

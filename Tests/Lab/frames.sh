@@ -1,6 +1,7 @@
 #!/bin/bash
-# Frames that machines make up: tags that hide a source, a router's link-local address, hosts' addresses toward cables, other tenants'
-# addresses on a shared bridge, and connections of a machine that is gone. Every check reports for itself.
+# Frames that machines make up: tags that hide a source, a router's link-local address, hosts' addresses toward cables,
+# other tenants' addresses on a shared bridge, and connections of a machine that is gone. Every check reports for
+# itself.
 #   frames.sh BINARY
 # shellcheck disable=SC2154  # lib.sh sets selvage, here and work.
 lab=test-frames${LAB_SUFFIX:-}
@@ -86,7 +87,8 @@ send() {
 has() { grep -q "<$2>" "$work/$1"; }
 # sent_to RECEIVER SENDER WORD ARGUMENT...: sends the frame, and tells whether one like it has arrived.
 sent_to() { send "${@:2}"; eventually 1 has "$1" "$3"; }
-# arrives RECEIVER SENDER WORD ARGUMENT...: the frame gets through. So what took the same path before it has arrived, too.
+# arrives RECEIVER SENDER WORD ARGUMENT...: the frame gets through. So what took the same path before it has arrived,
+# too.
 arrives() {
     for _ in $(seq 20); do sent_to "$@" && return; done
     fail "$3 doesn't reach $1"

@@ -3,18 +3,21 @@ import Topology
 
 /// What is behind a bound port: a machine, or a network outside, which may be that of the hosts.
 ///
-/// Tenants change most fields of their ports. So ``machine`` and ``outside`` follow only from fields that operators set.
+/// Tenants change most fields of their ports. So ``machine`` and ``outside`` follow only from fields that operators
+/// set.
 package enum PortSide: UInt8, Sendable, Comparable {
     /// A machine, as its runtime or the name of its interface shows. Also ports that aren't bound.
     case machine
-    /// A port with addresses or security groups. It counts as a machine's, but its tenant could have dressed up a cable.
+    /// A port with addresses or security groups. It counts as a machine's, but its tenant could have dressed up a
+    /// cable.
     case declared
     /// A machine or a cable.
     case unknown
     /// A cable, an uplink, VXLAN end points or the host itself.
     case outside
 
-    /// Beginnings of the names that hypervisors give their machines' interfaces, and that the manual uses for containers.
+    /// Beginnings of the names that hypervisors give their machines' interfaces, and that the manual uses for
+    /// containers.
     private static let machineNames = ["tap", "vnet", "vif", "macvtap", "sv-"]
     /// Beginnings of the names of network cards and of interfaces made of cards.
     private static let cardNames = ["eth", "en", "em", "ib", "wl", "bond", "team", "vlan"]

@@ -2,8 +2,8 @@
 import Topology
 import Wire
 
-/// A bridge that routers of other tenants are linked to. Neutron's projects are one tenant, so each of its routers counts as
-/// another.
+/// A bridge that routers of other tenants are linked to. Neutron's projects are one tenant, so each of its routers
+/// counts as another.
 package struct SharedBridge: Sendable, Equatable {
     package var subnets: [Prefix]
     /// Routers of the bridge's own tenant on it. Their routes show which link a routed network belongs to.

@@ -298,8 +298,8 @@ package struct TranslationTable: ~Copyable {
         return true
     }
 
-    /// Ends the connections of clients and servers that are gone, among `count` places. Adds their tags. Their ports stay
-    /// reserved, as after expiry.
+    /// Ends the connections of clients and servers that are gone, among `count` places. Adds their tags. Their ports
+    /// stay reserved, as after expiry.
     ///
     /// - Returns: the place to continue at; `nil` at the end.
     package mutating func end(

@@ -5,8 +5,8 @@ import Topology
 import Wire
 
 extension Fabric {
-    /// The flow state that ends when this fabric's topology becomes another. Connections were allowed for a machine, so the
-    /// next one with its address must not inherit them.
+    /// The flow state that ends when this fabric's topology becomes another. Connections were allowed for a machine, so
+    /// the next one with its address must not inherit them.
     ///
     /// - Parameter state: has the addresses that ports have leased.
     package func endings(

@@ -5,9 +5,9 @@ import Wire
 /// Keeps machines out of the hosts' tunnels. Hosts accept a tunnel packet by its source address, and it may enter any
 /// tenant's network. So no packet leaves for a network outside as a host, or for a host's tunnel port.
 ///
-/// Tenants may use the hosts' addresses in their own networks, and a host may be a client behind a cable. So the sides of
-/// both ports decide: a host's address may be the source unless the packet moves outward, in the order of ``PortSide``.
-/// Tunnel packets reach only ports that surely lead to machines.
+/// Tenants may use the hosts' addresses in their own networks, and a host may be a client behind a cable. So the sides
+/// of both ports decide: a host's address may be the source unless the packet moves outward, in the order of
+/// ``PortSide``. Tunnel packets reach only ports that surely lead to machines.
 extension Simulator {
     /// The reason why the packet must not leave by a port of this side; `nil`: it may.
     @inline(__always)

@@ -72,8 +72,8 @@ extension Simulator {
         return common >= network.length
     }
 
-    /// The owner of a source by a router's static routes. The router's own addresses and networks are another's, and so are
-    /// those that it routes to a third tenant.
+    /// The owner of a source by a router's static routes. The router's own addresses and networks are another's, and so
+    /// are those that it routes to a third tenant.
     ///
     /// - Parameters:
     ///   - link: the port that the packet enters the router's tenant by.

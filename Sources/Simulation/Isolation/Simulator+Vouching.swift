@@ -6,9 +6,9 @@ import Wire
 
 /// Keeps machines from opening their neighbors' security groups.
 ///
-/// All ports of a bridge share its connections, and groups let known connections pass. A machine could begin one by sending
-/// a packet for a guarded address to another MAC, or by sending as that address. So a connection of a guarded address is
-/// stored only if a port with this address vouches for it: by sending the first packet, or by accepting it.
+/// All ports of a bridge share its connections, and groups let known connections pass. A machine could begin one by
+/// sending a packet for a guarded address to another MAC, or by sending as that address. So a connection of a guarded
+/// address is stored only if a port with this address vouches for it: by sending the first packet, or by accepting it.
 extension Simulator {
     /// Notes whether the connection that was proposed last has a guarded address at either end.
     @inline(never)

@@ -153,8 +153,8 @@ extension Simulator {
         return refuse(.spoofedAddress, index)
     }
 
-    /// Whether the key of an IPv6 packet has the protocol and ports that the receiver will find. A first fragment must hold
-    /// all headers (RFC 7112), or the next one could bring those of a DHCP server or router.
+    /// Whether the key of an IPv6 packet has the protocol and ports that the receiver will find. A first fragment must
+    /// hold all headers (RFC 7112), or the next one could bring those of a DHCP server or router.
     private mutating func showsProtocol(_ packet: borrowing SimulatedPacket) -> Bool {
         if key.ipFragment == FragmentKind.none { return !Self.isExtensionHeader(key.ipProtocol) }
         // Keys are also read from bytes behind the packet's end, which the receiver cuts off. No flow can tell.
@@ -177,8 +177,8 @@ extension Simulator {
         number == 0 || number == 43 || number == IPProtocol.fragment || number == 51 || number == 60
     }
 
-    /// Whether an address is known to belong to another station of a network: a port, a router or the bridge's services.
-    /// Link-local addresses belong to the MAC that they are made of (RFC 4291 appendix A).
+    /// Whether an address is known to belong to another station of a network: a port, a router or the bridge's
+    /// services. Link-local addresses belong to the MAC that they are made of (RFC 4291 appendix A).
     @inline(never)
     private mutating func isAnothers(_ address: IPAddress, _ port: PortRecord, _ index: Int32, vlan: UInt16) -> Bool {
         if owns(port, address, key.etherSource) { return false }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What Linux makes of the frames that reach it. It shares no code with the product's parser, and reads on where that stops.
+/// What Linux makes of the frames that reach it. It shares no code with the product's parser, and reads on where that
+/// stops.
 struct LinuxReceiver {
     struct Reading {
         var etherSource: MACAddress
