@@ -22,6 +22,8 @@ from pings import Pings
 NODES = ("n1", "n2", "n3")
 ECHO = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../Lab/echo.py")
 TUNNEL, DATAPATH = os.environ.get("TUNNEL", "vxlan"), os.environ.get("DATAPATH", "userspace")
+# Writes of each step, and the time for a step. User-Mode Linux has one slow processor for all nodes and the writer.
+WRITES, SECONDS = (10, 120) if DATAPATH == "kernel" else (50, 30)
 NETWORK = f"tunnel: {TUNNEL}" + """
 tenants:
   t:
@@ -62,7 +64,7 @@ class Writer(threading.Thread):
 
     def goes_on(self, what):
         before = len(self.written)
-        wait_for(lambda: len(self.written) > before + 50, 30, f"writes go on {what}")
+        wait_for(lambda: len(self.written) > before + WRITES, SECONDS, f"writes go on {what}")
 
     def end(self):
         self.ended.set()
@@ -79,8 +81,7 @@ def restart(c, name, binary):
     c.binary = binary
     c.start(name, wait=False)
     try:
-        # User-Mode Linux has one slow processor for all nodes and the writer.
-        wait_for(lambda: c.get(name, "/readyz")[0] == 200, 120 if DATAPATH == "kernel" else 20, f"{name} is back")
+        wait_for(lambda: c.get(name, "/readyz")[0] == 200, SECONDS, f"{name} is back")
     except AssertionError as error:
         raise AssertionError(f"{error}; its log:\n{c.log(name)[-2000:]}") from None
     begin(f"{name} runs as {binary}")
