@@ -24,6 +24,8 @@ final class BoundaryService: NodeService {
     /// Only ``restore()`` and jobs of `worker` lock it.
     private let progress = Mutex(Progress())
     private let isScheduled = Atomic<Bool>(false)
+    /// The latest end of learning, monotonic nanoseconds. The time runs from when other nodes can connect.
+    private let learningEnd = Atomic<UInt64>(.max)
     private let isStopped = Mutex(false)
     /// Time of the latest change of the topology, monotonic nanoseconds.
     let topologyChanged = Atomic<UInt64>(0)
@@ -46,6 +48,8 @@ final class BoundaryService: NodeService {
         progress.withLock { $0 = Progress(sources: TranslatedSources(stored ?? [:]), stored: stored) }
         update()
     }
+
+    func connect() { learningEnd.store(monotonicNanoseconds() + Self.learningNanoseconds, ordering: .relaxed) }
 
     /// Follows the state of tunnels, and has nodes connect that haven't: a node answers by a connection of its own.
     func run() async {
@@ -122,7 +126,7 @@ final class BoundaryService: NodeService {
             for node in nodes { view.translated[node.name] = progress.sources.addresses[node.id.description] }
             view.isLearning =
                 progress.stored == nil && sightings.contains { $0.source == nil }
-                && monotonicNanoseconds() - context.started < Self.learningNanoseconds
+                && monotonicNanoseconds() < learningEnd.load(ordering: .relaxed)
             if view != progress.view {
                 context.agent.setCluster(view)
                 progress.view = view

@@ -63,6 +63,8 @@ def without_loss(place, address, action):
     ping.terminate()
     ping.wait()
     numbers = answered()
+    if lost := sorted(set(range(1, max(numbers))) - numbers):
+        print(f"        lost {len(lost)} of {max(numbers)} pings, from number {lost[0]} to {lost[-1]}")
     return goes_on and len(numbers) == max(numbers)
 
 

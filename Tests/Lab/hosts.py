@@ -132,7 +132,7 @@ def found(hosts, binary=BINARY):
     """h1 is the only voter, so that changes go on whatever happens to the others."""
     for host in hosts:
         token = "" if host == "h1" else selvage("cluster token --role learner").stdout.split()[0]
-        verb = f"join {token} --any-address" if token else "init"
+        verb = f"join {token}" if token else "init"
         run(host, f"{shlex.quote(binary)} cluster {verb} --name {host} --address 192.0.2.{host[1]} --data {work.name}/{host}")
         start(host, binary=binary)
     for host in hosts:
