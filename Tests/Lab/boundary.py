@@ -269,7 +269,8 @@ run("far", f"ip neighbor add 10.0.1.12 lladdr {mac(12)} dev eth0")
 hide_h3()
 hosts.found(HOSTS, OLD or hosts.BINARY)
 apply({
-    "zones": {"second": {}},
+    "tunnel": "vxlan",
+    "zones": {"second": {"tunnel": "vxlan"}},
     "hosts": {f"h{n}": {"zones": {"default": f"192.0.2.{n}", "second": f"198.51.100.{n}"}} for n in (1, 2)},
     "tenants": {
         "beta": {"bridges": {"web": {"ports": {"victim": port("victim", "h1", 21)}}}},
