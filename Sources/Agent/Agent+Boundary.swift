@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import Linux
 import Synchronization
 import Topology
 import Wire
@@ -37,13 +38,17 @@ extension Agent {
 
     /// Gives a closed interface back to the host. Returns false if it wasn't closed.
     ///
-    /// - Throws: a ``Problem`` if a port has the interface.
+    /// - Throws: a ``Problem`` if a port has the interface, or if there is no such interface.
     package func release(interface: String) throws -> Bool {
         try control.withLock { control in
             if let path = control.interfaces.first(where: { $0.value == interface })?.key {
                 throw Problem(
                     "\(interface) of \(host)", "is bound to \(path)",
                     remedy: "selvage unbind \(path) --wait comes first")
+            }
+            guard interfaceExists(interface) else {
+                throw Problem(
+                    "\(interface) of \(host)", "does not exist", remedy: "selvage status lists closed interfaces")
             }
             return control.boundary.release(interface)
         }

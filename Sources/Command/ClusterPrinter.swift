@@ -25,6 +25,13 @@ enum ClusterPrinter {
             ), ("topology", "revision \(cluster.revision)"), ("state", cluster.digest),
             ("connections", "\(cluster.refusedConnections) refused, \(cluster.droppedFrames) frames dropped"),
         ]
+        // A tenant gets no nodes, and no figures of them.
+        guard !cluster.nodes.isEmpty || cluster.node != "hidden" else {
+            for line in Columns.lines(rows.filter { ["cluster", "topology"].contains($0.name) }, least: 16) {
+                print(line)
+            }
+            return
+        }
         let upgrade = cluster.upgrade.map { [(name: "upgrade", value: $0)] } ?? []
         for line in Columns.lines(rows + upgrade, least: 16) { print(line) }
         print("")

@@ -85,6 +85,7 @@ package struct Call: Sendable {
         }
         throw .init(
             403, "forbidden", "Permission denied",
-            "\(caller.name) may not change \(tenant.map { "objects of tenant \($0)" } ?? "this")")
+            "\(caller.name) may not change \(tenant.map { "objects of tenant \($0)" } ?? "hosts, zones, limits or other settings of the cluster")"
+        )
     }
 }

@@ -103,10 +103,13 @@ extension ObjectEndpoints {
                 place = object.as(Port.self)?.binding
                 draft.conditions = conditions
                 draft.put(object)
-                return status ?? (draft.old(key) == nil ? 201 : 200)
+                return (object: object, status: status ?? (draft.old(key) == nil ? 201 : 200))
             }
             let wait = try await node.wait(for: written.revision, ifWantedBy: call)
-            return try Self.reply(key, node.replica.state, written.result, wait, caller: call.caller)
+            let state = node.replica.state
+            // The change was made, even if another has deleted the object since.
+            let object = state.topology[key] ?? written.result.object
+            return Self.reply(object, state, written.result.status, wait, caller: call.caller)
         } catch let error as APIError {
             throw (error.type == "invalid" ? place.flatMap { taken($0, from: key, call) } : nil) ?? error.failing(call)
         }

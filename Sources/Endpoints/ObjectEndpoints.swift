@@ -110,7 +110,7 @@ package struct ObjectEndpoints {
             try call.mayRead(key.tenant)
             let state = try await node.state(for: call)
             if state.version(of: key) == nil, try !call.flag("all") { throw APIError.notFound("\(key)") }
-            return try ObjectEndpoints.reply(key, state, 200, caller: call.caller)
+            return Self.reply(try Self.find(key, state.topology), state, 200, caller: call.caller)
         }
     }
 
@@ -122,10 +122,9 @@ package struct ObjectEndpoints {
     }
 
     static func reply(
-        _ key: ObjectKey, _ state: ClusterState, _ status: Int, _ wait: WaitAnswer? = nil, caller: Caller
-    ) throws -> Reply {
-        let object = try find(key, state.topology)
-        let version = state.version(of: key)
+        _ object: TopologyObject, _ state: ClusterState, _ status: Int, _ wait: WaitAnswer? = nil, caller: Caller
+    ) -> Reply {
+        let version = state.version(of: object.key)
         var headers = [("ETag", "\"\(version?.modified ?? 0)\"")]
         if status == 201 { headers.append(("Location", "/v1/\(object.kind.plural)/\(object.key.name)")) }
         if let wait {

@@ -91,7 +91,7 @@ package struct ManifestReader {
             if !own.members.isEmpty { readObject(kind, .init("default", own, at: own.position), within: nil) }
         }
         for kind in kinds { readSection(kind, root[kind.section], within: nil) }
-        if root["tenants"] == nil {
+        if root["tenants"] == nil, !others.contains(where: { $0.kind.layout == .top }) {
             return yaml.mistake(root, "", "no tenants", "add tenants: with at least one bridge or router")
         }
         for tenant in yaml.members(root["tenants"], "tenants") where yaml.name(tenant.key, tenant.name, "tenant") {

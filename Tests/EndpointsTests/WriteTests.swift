@@ -102,7 +102,44 @@ import Wire
         }
     }
 
+    @Test func `a tenant can't turn a router with a link to another into a bridge`() async throws {
+        try await Site.with(Neighborhood.manifest) { site in
+            var operations = [try json(#"{"kind": "router", "name": "acme/gw", "action": "delete"}"#)]
+            operations.append(try json(#"{"kind": "bridge", "name": "acme/gw", "action": "put", "bridge": {}}"#))
+            for port in site.topology.ports(of: DevicePath(tenant: "acme", name: "gw")) {
+                let body: Value = ["peer": .string(port.peer?.description ?? ""), "kind": "bridge"]
+                operations.append(["kind": "port", "name": .string("\(port.path)"), "action": "put", "port": body])
+            }
+            let answer = await site.client(.tenant("acme")).call(
+                "POST", "/v1/transactions", ["operations": .array(operations)])
+            #expect(answer.status == 403, "\(answer.text)")
+        }
+    }
+
     // MARK: - Limits
+
+    @Test func `a manifest may have only the limits of all tenants`() async throws {
+        try await Site.with(Neighborhood.manifest) { site in
+            let before = site.topology.keys.count
+            #expect(await site.apply("tenantLimits: { bridges: 2 }").status == 200)
+            #expect(site.topology.limit(.bridges, of: "acme") == 2 && site.topology.keys.count == before)
+        }
+    }
+
+    @Test func `ranges of NAT on many links are refused before they take long to check`() async throws {
+        try await Site.with("{ tenants: {} }") { site in
+            let rules = (0..<1024).map {
+                "{ action: snat 10.\($0 / 256).\($0 % 256).0-10.\($0 / 256).\($0 % 256).255 }"
+            }
+            let manifest = """
+                tenants: { acme: { bridges: { a: {}, b: {} }, routers: { gw: { nat: [\(rules.joined(separator: ", "))],
+                  links: [{ bridge: a, address: 10.200.0.1/8 }, { bridge: b, address: 10.100.0.1/9 }] } } } }
+                """
+            let answer = await site.client(.tenant("acme")).apply(manifest)
+            #expect(
+                answer.status == 409 && answer.text.contains("too many NAT addresses"), "\(answer.text.prefix(300))")
+        }
+    }
 
     @Test(arguments: [
         ("bridges", 2, "bridges/acme/new", "{}"), ("routers", 1, "routers/acme/new", "{}"),

@@ -19,6 +19,7 @@ package struct VitalInterfaces: Sendable, Equatable {
         peers: [(address: IPAddress, route: RouteNetlink.Egress)]
     ) {
         var needed: [(link: RouteNetlink.Link, reason: String)] = []
+        if let loopback = links["lo"] { needed.append((loopback, "is the host's loopback interface")) }
         for (address, name) in addresses {
             guard let link = links[name] else { continue }
             needed.append((link, "has the host's address \(address)"))

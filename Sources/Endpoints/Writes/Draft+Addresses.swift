@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Machines
 import Topology
 import Wire
 
@@ -10,29 +11,34 @@ extension Draft {
         var vlan: UInt16
     }
 
+    /// Addresses and rules that the checks of a tenant's change look at, at most. That takes a fraction of a second.
+    private static let mostExamined = 500_000
+
     /// Refuses addresses that a tenant's router begins to use beyond its tenant, unless an operator gave them to that port.
     mutating func refuseUngrantedAddresses(_ caller: Caller) throws(APIError) {
         for router in changedRouters() {
             let before = old(router.key)?.as(Router.self)
             for port in links(of: router.path) where port.leavesTenant {
-                let kept = old(port.key)?.as(Port.self).flatMap { before?.addresses(usedAt: $0) } ?? []
+                var added = try addresses(of: router, at: port, sent: true, for: caller.tenant)
+                if let before, let was = old(port.key)?.as(Port.self) {
+                    added.subtract(try addresses(of: before, at: was, sent: true, for: caller.tenant))
+                }
                 let granted = port.granted + (router.bgp?.announced.map(\.prefix) ?? [])
-                let added = router.addresses(usedAt: port).subtracting(kept)
                 guard let address = added.filter({ one in !granted.contains { $0.contains(one) } }).min() else {
                     continue
                 }
                 throw APIError(
                     403, "forbidden", "Permission denied",
                     "\(caller.name) may not use \(address) at \(port.path), which leads out of the tenant: ask an "
-                        + "operator to add it to granted of that port, or limit an snat rule by outPort")
+                        + "operator to add it to granted of that port. An snat rule for other ports needs outPort")
             }
         }
     }
 
     /// Refuses to give a router an address that another router in the same network has. Stored conflicts don't count.
     ///
-    /// - Parameter hidesOthers: whether the error leaves out the names of other tenants' routers.
-    mutating func refuseContestedAddresses(hidesOthers: Bool) throws(APIError) {
+    /// - Parameter tenant: the caller's. The error then leaves out the names of other tenants' routers.
+    mutating func refuseContestedAddresses(for tenant: String?) throws(APIError) {
         var holders: [Network: [IPAddress: [Port]]] = [:]
         for router in changedRouters() {
             let before = old(router.key)?.as(Router.self)
@@ -40,19 +46,20 @@ extension Draft {
                 guard let far = port.peer.map(ObjectKey.port), let network = Self.network(at: new(far)) else {
                     continue
                 }
-                var added = router.addresses(answeredAt: port)
-                if let was = old(port.key)?.as(Port.self), was.peer == port.peer, Self.network(at: old(far)) == network
+                var added = try addresses(of: router, at: port, for: tenant)
+                if let before, let was = old(port.key)?.as(Port.self), was.peer == port.peer,
+                    Self.network(at: old(far)) == network
                 {
-                    added.subtract(before?.addresses(answeredAt: was) ?? [])
+                    added.subtract(try addresses(of: before, at: was, for: tenant))
                 }
                 if added.isEmpty { continue }
-                let known = holders[network] ?? routerPorts(in: network)
-                holders[network] = known
+                if holders[network] == nil { holders[network] = try routerPorts(in: network, for: tenant) }
+                let known = holders[network] ?? [:]
                 for address in added.sorted() {
                     guard let other = known[address]?.first(where: { Self.contest($0, port, address) }) else {
                         continue
                     }
-                    let isHidden = hidesOthers && other.path.device.tenant != router.path.tenant
+                    let isHidden = tenant != nil && other.path.device.tenant != tenant
                     throw .invalid(
                         port.path.description,
                         "\(address) is already an address of \(isHidden ? "another router" : "\(other.path.device)")",
@@ -60,6 +67,40 @@ extension Draft {
                 }
             }
         }
+    }
+
+    /// The addresses that a router answers ARP and neighbor discovery for at one of its ports.
+    ///
+    /// - Parameters:
+    ///   - sent: whether to add the addresses of other networks that it may send as there.
+    ///   - tenant: the caller's. The work for its own routers is limited: ranges and links multiply.
+    private mutating func addresses(of router: Router, at port: Port, sent: Bool = false, for tenant: String?)
+        throws(APIError) -> Set<IPAddress>
+    {
+        let networks = port.addresses.map(\.network)
+        var translation = router.translation
+        var sources: Set<TranslationTarget> = []
+        for rule in translation.rules {
+            guard case .source(let target) = rule.action else { continue }
+            if sent, rule.condition.mayLeave(by: port.path) { sources.insert(target) }
+        }
+        translation.rules.removeAll { rule in
+            guard case .source(let target) = rule.action else { return false }
+            return !networks.contains(where: target.overlaps)
+        }
+        if router.path.tenant == tenant {
+            examined += router.translation.rules.count + translation.size + sources.reduce(0) { $0 + $1.count }
+            guard examined <= Self.mostExamined else {
+                throw APIError(
+                    409, "over-limit", "Over a limit",
+                    "\(router.path) has too many NAT addresses for its links: use smaller ranges, or ask an operator")
+            }
+        }
+        var found = translation.answered.filter { address in networks.contains { $0.contains(address) } }
+        found.formUnion(port.addresses.map(\.address))
+        if sent { found.formUnion(translation.floating.filter { $0.port == port.path.name }.map(\.address)) }
+        for target in sources { found.formUnion((0..<target.count).map(target.address)) }
+        return found
     }
 
     /// Whether two ports that answer for an address are a conflict that the log doesn't report by itself.
@@ -88,7 +129,7 @@ extension Draft {
     }
 
     /// The routers' ports in a network, and in those that untagged links join it with, by the addresses that they answer for.
-    private mutating func routerPorts(in start: Network) -> [IPAddress: [Port]] {
+    private mutating func routerPorts(in start: Network, for tenant: String?) throws(APIError) -> [IPAddress: [Port]] {
         var holders: [IPAddress: [Port]] = [:]
         var seen: Set = [start]
         var queue = [start]
@@ -99,29 +140,30 @@ extension Draft {
                 guard let port = far.as(Port.self), port.kind == .router,
                     let router = new(ObjectKey(Router.kind, peer.device))?.as(Router.self)
                 else { continue }
-                for address in router.addresses(answeredAt: port) { holders[address, default: []].append(port) }
+                for address in try addresses(of: router, at: port, for: tenant) {
+                    holders[address, default: []].append(port)
+                }
             }
         }
         return holders
     }
 }
 
-extension Router {
-    /// The addresses that the router answers ARP and neighbor discovery for at one of its ports.
-    fileprivate func addresses(answeredAt port: Port) -> Set<IPAddress> {
-        translation.answered.filter { address in port.addresses.contains { $0.network.contains(address) } }
-            .union(port.addresses.map(\.address))
-    }
-
-    /// Those, and the addresses of other networks that it may send as there.
-    fileprivate func addresses(usedAt port: Port) -> Set<IPAddress> {
-        var used = addresses(answeredAt: port)
-        used.formUnion(translation.floating.filter { $0.port == port.path.name }.map(\.address))
-        for rule in translation.rules where rule.condition.mayLeave(by: port.path) {
-            guard case .source(let target) = rule.action else { continue }
-            used.formUnion((0..<target.count).map(target.address))
+extension Translation {
+    /// An upper bound of the number of ``answered`` addresses.
+    fileprivate var size: Int {
+        rules.reduce(floating.count + virtual.count) { count, rule in
+            guard case .source(let target) = rule.action else {
+                return count + (rule.condition.destinations?.value.count ?? 0)
+            }
+            return count + target.count
         }
-        return used
+    }
+}
+
+extension TranslationTarget {
+    fileprivate func overlaps(_ network: Prefix) -> Bool {
+        first.family == network.family && first <= network.last && network.address <= last
     }
 }
 

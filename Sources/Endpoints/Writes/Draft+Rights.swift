@@ -13,18 +13,18 @@ extension Draft {
         for key in keys { try call.mayWrite(key.tenant) }
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
-            return try refuseContestedAddresses(hidesOthers: false)
+            return try refuseContestedAddresses(for: nil)
         }
         for key in keys {
             guard let change = reservedChange(of: key) else { continue }
             throw APIError(
                 403, "forbidden", "Permission denied",
-                "\(call.caller.name) may not change \(change) of \(key): leave it as selvage export shows it, "
-                    + "or ask an operator")
+                "\(key): \(call.caller.name) may not change \(change): leave that as selvage export shows it, or ask an operator"
+            )
         }
-        try refuseUngrantedAddresses(call.caller)
-        try refuseContestedAddresses(hidesOthers: true)
         try bound(byLimitsOf: tenant)
+        try refuseUngrantedAddresses(call.caller)
+        try refuseContestedAddresses(for: tenant)
         try refuseCollidingNames()
     }
 

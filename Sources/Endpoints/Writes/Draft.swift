@@ -19,6 +19,8 @@ package struct Draft {
     /// The ports of ``changed`` that are linked or belong to routers, by device. These are few.
     private var changedLinks: [DevicePath: Set<PortPath>] = [:]
     private var pinned: Set<ObjectKey> = []
+    /// Addresses and rules that the checks of routers have looked at so far.
+    var examined = 0
     /// Bounds that must hold after the change.
     var bounds: [Transaction.Precondition] = []
 
