@@ -33,7 +33,7 @@ extension Tag {
     @inlinable
     public static func wideRoutes(router: Tag) -> Tag { Tag(bits: mix(router.bits, 0x4073_0000_0000_000d)) }
     /// Routes of a router to the neighborhood of a destination: all addresses with the same first ``routeBits(_:)`` bits.
-    @inlinable
+    @inlinable @inline(__always)
     public static func routes(router: Tag, near destination: IPAddress) -> Tag {
         let shift: UInt64 = destination.family == .ipv4 ? 48 : 16
         return Tag(

@@ -61,10 +61,10 @@ extension Simulator {
             guard passesGuard(port.record, at: index, packet) else { return }
         }
         // 4. Mirrors
-        if !fabric.tables.mirrors.isEmpty || port.hasServiceChain, !isBack, !isInOwnVLAN(index, port) {
-            return drop(.vlanNotAllowed, at: index)
+        if !fabric.tables.mirrors.isEmpty || port.hasServiceChain, !isBack {
+            guard isInOwnVLAN(index, port) else { return drop(.vlanNotAllowed, at: index) }
+            if !fabric.tables.mirrors.isEmpty { mirrorArrival(index, port) }
         }
-        if !fabric.tables.mirrors.isEmpty, !isBack { mirrorArrival(index, port) }
         // 5. Responders and daemon
         if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
             respond(index, port, packet)

@@ -100,12 +100,12 @@ public struct IPAddress: Hashable, Sendable {
 }
 
 /// A mask of `length` leading ones in 128 bits.
-@inlinable
+@inlinable @inline(__always)
 public func prefixMask(_ length: Int) -> (high: UInt64, low: UInt64) {
     if length <= 0 { return (0, 0) }
-    if length <= 64 { return (~0 << UInt64(64 - length), 0) }
+    if length <= 64 { return (~0 &<< UInt64(truncatingIfNeeded: 64 &- length), 0) }
     if length >= 128 { return (~0, ~0) }
-    return (~0, ~0 << UInt64(128 - length))
+    return (~0, ~0 &<< UInt64(truncatingIfNeeded: 128 &- length))
 }
 
 extension IPAddress: CustomStringConvertible, LosslessStringConvertible, Comparable {

@@ -78,7 +78,7 @@ extension Simulator {
     /// - Parameters:
     ///   - link: the port that the packet enters the router's tenant by.
     ///   - sender: the tenant that sends the packet; default: that of the link's other end.
-    @inline(never)
+    @inline(__always)
     private mutating func routedOwner(
         of source: IPAddress, in router: InPlace<RouterRecord>, link: Int32, sender: Tag? = nil
     ) -> SourceOwner {
@@ -91,8 +91,19 @@ extension Simulator {
                 bits < Tag.routeBits(source.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: source))
         guard match.length > 0 else { return .nobody }
+        let routes = fabric.routing.indices(of: match)
+        // Most sources have one route, which leads back by the link.
+        let best = fabric.routing.routes[routes.lowerBound]
+        if best.port == link, best.action == .forward { return .sender }
+        return owner(byRoutes: routes, router, link: link, sender: sender)
+    }
+
+    @inline(never)
+    private mutating func owner(byRoutes routes: Range<Int>, _ router: InPlace<RouterRecord>, link: Int32, sender: Tag?)
+        -> SourceOwner
+    {
         var found = SourceOwner.nobody
-        for place in fabric.routing.indices(of: match) {
+        for place in routes {
             if fabric.routing.routes[place].port == link, fabric.routing.routes[place].action == .forward {
                 return .sender
             }
