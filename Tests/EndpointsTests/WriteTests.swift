@@ -126,15 +126,16 @@ import Wire
         }
     }
 
-    @Test func `ranges of NAT on many links are refused before they take long to check`() async throws {
+    @Test func `many ranges of NAT are refused before they take long to check`() async throws {
         try await Site.with("{ tenants: {} }") { site in
             let rules = (0..<1024).map {
                 "{ action: snat 10.\($0 / 256).\($0 % 256).0-10.\($0 / 256).\($0 % 256).255 }"
             }
-            let manifest = """
-                tenants: { acme: { bridges: { a: {}, b: {} }, routers: { gw: { nat: [\(rules.joined(separator: ", "))],
-                  links: [{ bridge: a, address: 10.200.0.1/8 }, { bridge: b, address: 10.100.0.1/9 }] } } } }
-                """
+            let routers = [1, 2].map { number in
+                "r\(number): { nat: [\(rules.joined(separator: ", "))], links: [{ bridge: b\(number), address: 10.200.0.1/8 }] }"
+            }
+            let manifest =
+                "tenants: { acme: { bridges: { b1: {}, b2: {} }, routers: { \(routers.joined(separator: ", ")) } } }"
             let answer = await site.client(.tenant("acme")).apply(manifest)
             #expect(
                 answer.status == 409 && answer.text.contains("too many NAT addresses"), "\(answer.text.prefix(300))")

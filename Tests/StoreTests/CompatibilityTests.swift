@@ -100,8 +100,18 @@ import Wire
             ],
             [.putKnownSecrets(KnownSecrets(node: NodeID(2), authorities: ["aa"], passwords: [3, 4]))],
         ]
-        return operations.map {
-            var command = Transaction(time: 1600, operations: $0)
+        var settings = TenantSettings(name: "limited")
+        settings.limits = [.routers: 2, .connections: 9]
+        var defaults = TenantDefaults()
+        defaults.limits = [.flows: 7]
+        let router = Router(path: DevicePath(tenant: "limited", name: "gw"))
+        var port = Port(path: PortPath(device: router.path, name: "up"), kind: .router)
+        port.granted = [.all(.ipv4)]
+        let limited = Transaction(
+            time: 1600, preconditions: [.atMost(2, .routers, tenant: "limited")],
+            operations: ([settings, defaults, router, port] as [any ObjectType]).map { .put(TopologyObject($0)) })
+        return (operations.map { Transaction(time: 1600, operations: $0) } + [limited]).map {
+            var command = $0
             command.setCaller("key k (192.0.2.9)", clusterFormat: 5)
             return command
         }
