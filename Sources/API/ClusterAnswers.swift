@@ -189,7 +189,7 @@ package struct RevocationRequest: Codable, Sendable {
 package struct SecretAnswer: Codable, Sendable, Equatable {
     /// Its description.
     package var secret: String
-    /// How it is replaced.
+    /// The command or step that replaces it.
     package var remedy: String
 
     package init(_ secret: String, remedy: String) {

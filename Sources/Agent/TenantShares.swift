@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Synchronization
 
-/// What one tenant uses on this host, over all packet threads.
+/// One tenant's use of this host, over all packet threads.
 final class TenantShare: Sendable {
     /// Installed flows of packets that enter by the tenant's ports.
     let flows = Atomic<Int>(0)

@@ -4,7 +4,7 @@ import Store
 import Testing
 import Topology
 
-/// Who may change which field, by which verb.
+/// The rights of roles, by field and verb.
 @Suite struct RightsTests {
     private enum Verb: CaseIterable { case put, patch, transaction }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Topology
 
-/// What is behind a bound port: a machine, or a network outside, which may be that of the hosts.
+/// The far side of a bound port: a machine, or a network outside, which may be that of the hosts.
 ///
 /// Tenants change most fields of their ports. So ``machine`` and ``outside`` follow only from fields that operators
 /// set.

@@ -46,7 +46,7 @@ package struct Transaction: Sendable, Equatable {
     package var session: SessionID
     /// Time of the request, in seconds since the Unix epoch. Token expiry is checked against it, so all nodes decide alike.
     package var time: Int64
-    /// Who asked for the change, as the node that proposed it reports. `nil` in clusters of formats that lack it.
+    /// The change's author, as the node that proposed it reports. `nil` in clusters of formats that lack it.
     package private(set) var caller: String?
     package var preconditions: [Precondition]
     /// Applied in order.

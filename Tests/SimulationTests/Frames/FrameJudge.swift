@@ -21,7 +21,7 @@ struct FrameJudge {
         }
     }
 
-    /// What is wrong with a frame that a station got; `nil`: nothing.
+    /// The fault of a frame that a station got; `nil` if it has none.
     ///
     /// - Parameter isCopy: whether it is the frame that was sent. Otherwise a device made it.
     func fault(

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// What Linux makes of the frames that reach it. It shares no code with the product's parser, and reads on where that
+/// Reads frames as Linux does. It shares no code with the product's parser, and reads on where that
 /// stops.
 struct LinuxReceiver {
     struct Reading {
@@ -11,7 +11,7 @@ struct LinuxReceiver {
         /// The outermost tag's VLAN, which a switch goes by; `nil`: untagged.
         var outerVLAN: UInt16?
         var isARP = false
-        /// Of IP, or the sender of ARP.
+        /// The IP source, or the sender of ARP.
         var source: IPAddress?
         var destination: IPAddress?
         /// `nil` for fragments but the one that completes its packet.
