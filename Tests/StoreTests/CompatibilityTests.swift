@@ -106,6 +106,7 @@ import Wire
         defaults.limits = [.flows: 7]
         let router = Router(path: DevicePath(tenant: "limited", name: "gw"))
         var port = Port(path: PortPath(device: router.path, name: "up"), kind: .router)
+        port.addresses = [InterfaceAddress(IPAddress(IPv4Address(bits: 0xc000_0201)), length: 24)]
         port.granted = [.all(.ipv4)]
         let limited = Transaction(
             time: 1600, preconditions: [.atMost(2, .routers, tenant: "limited")],
