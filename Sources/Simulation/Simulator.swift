@@ -128,7 +128,7 @@ package struct Simulator: ~Copyable {
             capacity: max(1, fabric.tables.policy.words, fabric.tables.mirrors.words, fabric.tables.serviceChains.words)
                 * (Chain.depth + 1))
         verdict.outputs.reserveCapacity(64)
-        verdict.headers.reserveCapacity(8)
+        verdict.headerSlots.reserveCapacity(8)
         verdict.tags.reserveCapacity(64)
     }
 
@@ -288,8 +288,15 @@ package struct Simulator: ~Copyable {
     /// Index of the current header in the verdict, which gets a copy if it has none yet.
     mutating func headerNow() -> Int32 {
         if headerIndex < 0 {
-            headerIndex = Int32(verdict.headers.count)
-            verdict.headers.append(Verdict.Header(key: key, written: written))
+            let index = verdict.headerCount
+            if index == verdict.headerSlots.count {
+                verdict.headerSlots.append(Verdict.Header(key: key, written: written))
+            } else {
+                verdict.headerSlots[index].key = key
+                verdict.headerSlots[index].written = written
+            }
+            verdict.headerCount += 1
+            headerIndex = Int32(index)
         }
         return headerIndex
     }

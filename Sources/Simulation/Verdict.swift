@@ -16,7 +16,11 @@ package struct Verdict: Sendable {
     /// Copies of the packet for mirrors, made even if the packet is dropped.
     package internal(set) var copies: [MirrorCopy] = []
     /// Headers that outputs leave with. The first is always the packet's own, unchanged.
-    package internal(set) var headers: [Header] = []
+    package var headers: ArraySlice<Header> { headerSlots[..<headerCount] }
+    /// ``headers``, and behind them those of earlier packets. They are overwritten in place: a header has 320 bytes, and
+    /// every way to append one copies it three times.
+    var headerSlots: [Header] = []
+    var headerCount = 0
     /// Tags of everything whose change could change the verdict.
     package internal(set) var tags: [Tag] = []
     /// Tags of connections. Hardly two flows share one of these, while flows on one path share their ``tags``.
@@ -99,19 +103,18 @@ package struct Verdict: Sendable {
     /// Clears the verdict.
     mutating func reset() {
         clear()
-        headers.clear()
+        headerCount = 0
     }
 
-    /// Clears the verdict for a new packet. Writes the first header in place: it has 320 bytes, and every way to append one
-    /// copies it three times.
+    /// Clears the verdict for a new packet.
     mutating func reset(to key: FlowKey) {
         clear()
-        if headers.isEmpty {
-            headers.append(Header(key: key, written: FlowMask()))
+        if headerSlots.isEmpty {
+            headerSlots.append(Header(key: key, written: FlowMask()))
         } else {
-            while headers.count > 1 { headers.removeLast() }
-            headers[0].key = key
+            headerSlots[0].key = key
         }
+        headerCount = 1
     }
 
     /// Clears everything but the headers.

@@ -82,7 +82,8 @@ extension Simulator {
     private mutating func routedOwner(
         of source: IPAddress, in router: InPlace<RouterRecord>, link: Int32, sender: Tag? = nil
     ) -> SourceOwner {
-        let match = fabric.routing.lookup(source, root: source.family == .ipv6 ? router.root6 : router.root4)
+        let root = source.family == .ipv6 ? router.root6 : router.root4
+        let match = fabric.routing.lookup(source, root: root)
         let bits = rounded(match.bits, source.family.width)
         verdict.mask.includeSource(prefix: bits)
         depend(on: router.routesTag)
