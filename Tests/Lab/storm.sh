@@ -89,5 +89,6 @@ says "$work/late" "bound to 10\.0\." 5 || fail "who needs an address gets none: 
 wait $storm; cat "$work/sent"
 rate=$(awk '/^sent/ { printf "%d", $2 / $4 }' "$work/sent")
 [ "$rate" -ge 4500 ] || fail "the storm was one of $rate a second only"
-awk -v median="$median" -v most="${MOST:-1}" 'BEGIN { exit !(median < most) }' || fail "others waited $median ms"
+# On a slow machine a connection takes a millisecond even without a storm.
+awk -v median="$median" -v quiet="$quiet" -v most="${MOST:-1}" 'BEGIN { exit !(median < most || median < 3 * quiet) }' || fail "others waited $median ms"
 echo passed
