@@ -51,6 +51,7 @@ static void become(const struct cl_spawn *spawn, int report)
             _exit(WEXITSTATUS(status));
         }
     }
+    if (spawn->directory && chdir(spawn->directory) < 0 && errno != ENOENT && errno != EACCES) goto failed;
     if (spawn->own_session && setsid() < 0) goto failed;
     if (spawn->niceness) setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + spawn->niceness);
     if (spawn->dies_with_parent && prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) goto failed;

@@ -173,9 +173,7 @@ package final class RouterMonitor: Sendable {
     private func take(_ result: CheckResult, _ target: Target, _ monitor: HealthMonitor) {
         guard state.value.watched[target]?.monitor == monitor else { return }
         if !result.isGood, result.isSilence, silence > RouterMonitor.trust { return }
-        var now = timespec()
-        clock_gettime(CLOCK_REALTIME, &now)
-        let milliseconds = UInt64(now.tv_sec) * 1000 + UInt64(now.tv_nsec) / 1_000_000
+        let milliseconds = wallMilliseconds()
         let isNews =
             state.value.watched[target]?.watch.take(
                 result, rise: monitor.rise, fall: monitor.fall, now: milliseconds)

@@ -16,7 +16,7 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards `jobs`
         condition = .allocate(capacity: 1)
         pthread_mutex_init(lock, nil)
         pthread_cond_init(condition, nil)
-        _ = try NamedThread(name) { self.run() }
+        _ = try NamedThread(name) { self.work() }
     }
 
     deinit {
@@ -32,6 +32,17 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards `jobs`
         // In this order, or the thread would wake only to wait for the lock.
         pthread_mutex_unlock(lock)
         pthread_cond_signal(condition)
+    }
+
+    /// Runs a job here and suspends the calling task meanwhile, so that no thread of Swift's pool blocks. Cancellation
+    /// doesn't end the wait. Don't call it after ``finish()``.
+    package func run<Value: Sendable, Failure: Error>(
+        _ job: @escaping @Sendable () throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        let result: Result<Value, Failure> = await withCheckedContinuation { continuation in
+            add { continuation.resume(returning: Result(catching: job)) }
+        }
+        return try result.get()
     }
 
     /// Number of jobs that wait.
@@ -52,7 +63,7 @@ package final class SerialThread: @unchecked Sendable {  // `lock` guards `jobs`
         _ = reply.take()
     }
 
-    private func run() {
+    private func work() {
         while true {
             pthread_mutex_lock(lock)
             while jobs.isEmpty, !isEnding { pthread_cond_wait(condition, lock) }

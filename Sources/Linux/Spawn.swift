@@ -27,6 +27,10 @@ package struct Spawn {
     package var diesWithParent = false
     /// Added to its nice value. Less than 0 lets it run before others, but has no effect without `CAP_SYS_NICE`.
     package var niceness: Int32 = 0
+    /// Variables that are added to the environment of this process.
+    package var variables: [String: String] = [:]
+    /// Its working directory, if that exists behind the namespaces. Entering a mount namespace leads to `/` otherwise.
+    package var directory: String?
 
     package init(
         program: String, arguments: [String], namespaces: [Int32] = [], input: Int32 = -1, output: Int32 = -1,
@@ -63,7 +67,9 @@ package struct Spawn {
     }
 
     private func withSpawn<Value>(_ body: (inout cl_spawn) throws -> Value) throws -> Value {
-        let environment = ProcessInfo.processInfo.environment.map { "\($0.key)=\($0.value)" }
+        let environment = ProcessInfo.processInfo.environment.merging(variables) { $1 }.map { "\($0.key)=\($0.value)" }
+        let directory = directory.flatMap { strdup($0) }
+        defer { free(directory) }
         return try withStrings(arguments) { arguments in
             try withStrings(environment) { environment in
                 try program.withCString { program in
@@ -80,6 +86,7 @@ package struct Spawn {
                         spawn.dies_with_parent = diesWithParent ? 1 : 0
                         spawn.kept = kept
                         spawn.niceness = niceness
+                        spawn.directory = UnsafePointer(directory)
                         return try body(&spawn)
                     }
                 }

@@ -157,9 +157,12 @@ final class BoundaryService: NodeService {
             let addresses = progress.sources.addresses
             try Files.replace(file, Array(try JSONEncoder().encode(addresses.mapValues(\.description))))
             progress.stored = addresses
-            context.replica.alarm("translated-sources", nil)
+            context.alarms.clear(.translatedSources)
         } catch {
-            context.replica.alarm("translated-sources", "the addresses of hosts behind NAT can't be kept: \(error)")
+            context.alarms.raise(
+                Alarm(
+                    .translatedSources, "the addresses of hosts behind NAT can't be kept: \(error)",
+                    remedy: "check the disk"))
         }
     }
 }

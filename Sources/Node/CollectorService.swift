@@ -34,7 +34,8 @@ final class CollectorService: NodeService {
                     problem = "the port of \(interface), which is gone, can't be collected: \(APIError(error).message)"
                 }
             }
-            context.replica.alarm("collector", problem)
+            context.alarms.set(
+                .collector, problem.map { Alarm(.collector, $0, remedy: "delete it: selvage delete port") })
         } while await Beat.next(.seconds(1))
     }
 

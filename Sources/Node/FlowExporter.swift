@@ -75,7 +75,8 @@ final class FlowExporter: NodeService {
             }
             return problem
         }
-        context.replica.alarm("records", problem)
+        context.alarms.set(
+            .records, problem.map { Alarm(.records, $0, remedy: "check the collector's address, and the route to it") })
     }
 
     private func export(

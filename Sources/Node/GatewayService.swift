@@ -116,7 +116,11 @@ final class GatewayService: NodeService {
         }
         announce(topology)
         let problem = running.withLock { $0.problems }.min { $0.key < $1.key }
-        context.replica.alarm("uplinks", problem.map { "uplink \($0.key) has no daemon: \($0.value)" })
+        context.alarms.set(
+            .uplinks,
+            problem.map {
+                Alarm(.uplinks, "uplink \($0.key) has no daemon: \($0.value)", remedy: "see selvage bgp status")
+            })
     }
 
     private func start(_ plan: UplinkPlan) {

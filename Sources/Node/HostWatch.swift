@@ -17,6 +17,7 @@ final class HostWatch: NodeService {
     private let isStopped = Mutex(false)
 
     private static let intervalMilliseconds: Int32 = 1000
+    private static let remedy = "keep other programs from Selvage's interfaces, filters and tables"
 
     init(_ context: NodeContext) throws {
         self.context = context
@@ -48,9 +49,15 @@ final class HostWatch: NodeService {
         guard let reports else { return false }
         let changes = alarms.withLock {
             $0.update(
-                reports.map { ("host-\($0.kind)", $0.text) }, now: monotonicNanoseconds(), time: rfc3339(wallSeconds()))
+                reports.map { ($0.kind.rawValue, $0.text) }, now: monotonicNanoseconds(), time: rfc3339(wallSeconds()))
         }
-        for (name, text) in changes { context.replica.alarm(name, text) }
+        for (name, text) in changes {
+            if let text {
+                context.alarms.raise(Alarm(.host, about: name, text, remedy: Self.remedy))
+            } else {
+                context.alarms.clear(.host, about: name)
+            }
+        }
         return true
     }
 }

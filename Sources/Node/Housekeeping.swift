@@ -84,13 +84,16 @@ final class Housekeeping: NodeService {
         guard record != before, ContinuousClock.now >= nextIntroduction.withLock({ $0 }) else { return }
         let outcome = await context.replica.write([.putNode(record)])
         if case .refused(.rejected(_, let problems)) = outcome {
-            let reasons = problems.map { "\($0.reason): \($0.remedy)" }.joined(separator: "; ")
-            context.replica.alarm(
-                "introduction", "the cluster refuses to update the record of \(context.name): \(reasons)")
+            let reasons = problems.map(\.reason).joined(separator: "; ")
+            let remedies = problems.map(\.remedy).joined(separator: "; ")
+            context.alarms.raise(
+                Alarm(
+                    .introduction, "the cluster refuses to update the record of \(context.name): \(reasons)",
+                    remedy: remedies))
             nextIntroduction.withLock { $0 = .now + Housekeeping.refusalPause }
         } else {
             try outcome.get()
-            context.replica.alarm("introduction", nil)
+            context.alarms.clear(.introduction)
         }
     }
 
@@ -174,20 +177,26 @@ final class Housekeeping: NodeService {
             $0.certificate.notAfter != 0 && $0.certificate.notAfter - now < lifetime / 6
         }
         .map { "\($0.name) (\(rfc3339($0.certificate.notAfter)))" }.sorted()
-        context.replica.alarm(
-            "certificates",
+        context.alarms.set(
+            .certificates,
             ending.isEmpty
-                ? nil : "certificates end soon and do not renew themselves: \(ending.joined(separator: ", "))")
+                ? nil
+                : Alarm(
+                    .certificates,
+                    "certificates end soon and do not renew themselves: \(ending.joined(separator: ", "))",
+                    remedy: "start these nodes, and see their logs"))
         if let next = state.authorities.values.first(where: { $0.state == .trusted }),
             let end = state.activeAuthority?.notAfter
         {
             return warnOfClients(without: next, until: end)
         }
         let authorities = state.authorities.values.filter { $0.state == .active && $0.notAfter - now < 30 * 86_400 }
-        context.replica.alarm(
-            "authority",
+        context.alarms.set(
+            .authority,
             authorities.first.map {
-                "the cluster's certificate authority expires at \(rfc3339($0.notAfter)): run selvage cluster certs --rotate"
+                Alarm(
+                    .authority, "the cluster's certificate authority expires at \(rfc3339($0.notAfter))",
+                    remedy: "run selvage cluster certs --rotate")
             })
     }
 
@@ -195,12 +204,13 @@ final class Housekeeping: NodeService {
     private func warnOfClients(without next: AuthorityRecord, until end: Int64) {
         guard let authority = try? Certificate(pem: next.certificate) else { return }
         let names = server.clients.withLock { $0 }.filter { !authority.hasSigned($0.value) }.keys.sorted()
-        context.replica.alarm(
-            "authority",
+        context.alarms.set(
+            .authority,
             names.isEmpty
                 ? nil
-                : "the client certificates of \(names.joined(separator: ", ")) end at \(rfc3339(end)): selvage cluster certs --issue NAME"
-        )
+                : Alarm(
+                    .authority, "the client certificates of \(names.joined(separator: ", ")) end at \(rfc3339(end))",
+                    remedy: "selvage cluster certs --issue NAME"))
     }
 
     /// Advances a rotation of the authority by one step. First all nodes trust the new authority, then it signs. The old one is
@@ -244,11 +254,13 @@ final class Housekeeping: NodeService {
         var status = statvfs()
         guard statvfs(context.configuration.directory.path, &status) == 0 else { return }
         let free = UInt64(status.f_bavail) * UInt64(status.f_frsize)
-        context.replica.alarm(
-            "disk",
+        context.alarms.set(
+            .disk,
             free < Housekeeping.reserve
-                ? "the disk of \(context.name) is almost full: \(free >> 20) MB are left in \(context.configuration.directory.path)"
-                : nil)
+                ? Alarm(
+                    .disk,
+                    "the disk of \(context.name) is almost full: \(free >> 20) MB are left in \(context.configuration.directory.path)",
+                    remedy: "free some space") : nil)
     }
 
     /// Compares the state digests of all nodes: the same log entries must lead to the same state.
@@ -268,11 +280,13 @@ final class Housekeeping: NodeService {
                 differing.append("\(other.name) (entry \(index))")
             }
         }
-        context.replica.alarm(
-            "digest",
+        context.alarms.set(
+            .digest,
             differing.isEmpty
                 ? nil
-                : "CORRUPT: the state of \(differing.joined(separator: ", ")) differs from that of \(context.name): remove the node that is wrong, wipe its directory, and let it join again"
-        )
+                : Alarm(
+                    .digest,
+                    "CORRUPT: the state of \(differing.joined(separator: ", ")) differs from that of \(context.name)",
+                    remedy: "remove the node that is wrong, wipe its directory, and let it join again"))
     }
 }

@@ -66,7 +66,13 @@ final class LegService: NodeService {
                 } catch { failures[port.path.device] = error }
             }
             installed.ports = failures.isEmpty ? ports : nil
-            context.replica.alarm("legs", failures.map { "the host can't be attached to \($0): \($1)" }.min())
+            context.alarms.set(
+                .legs,
+                failures.map {
+                    Alarm(
+                        .legs, about: "\($0)", "the host can't be attached to \($0): \($1)",
+                        remedy: "mend that, or selvage detach \($0)")
+                })
             return failures
         }
     }

@@ -99,9 +99,13 @@ final class MonitorService: NodeService {
             if isNew { monitor.set(pools) }
         }
         let problems = running.withLock { $0.problems }.sorted { $0.key < $1.key }
-        context.replica.alarm(
-            "monitors",
-            problems.first.map { "members behind router \($0.key) can't be checked from here: \($0.value.reason)" })
+        context.alarms.set(
+            .monitors,
+            problems.first.map {
+                Alarm(
+                    .monitors, "members behind router \($0.key) can't be checked from here: \($0.value.reason)",
+                    remedy: "mend that; the node keeps trying")
+            })
     }
 
     private func monitor(of router: DevicePath, mayBegin: Bool) -> RouterMonitor? {
@@ -158,7 +162,7 @@ final class MonitorService: NodeService {
             await Beat.next(isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
             renew()
             guard context.replica.agreement.role == .leader else {
-                if plan.settled != nil || !plan.refused.isEmpty { context.replica.alarm("monitor-ports", nil) }
+                if plan.settled != nil || !plan.refused.isEmpty { context.alarms.clear(.monitorPorts) }
                 plan = MonitorPortPlan()
                 continue
             }
@@ -181,9 +185,13 @@ final class MonitorService: NodeService {
             }
             plan.end(due.keys, settled: isWhole ? basis : nil)
             let first = plan.refused.min { $0.key < $1.key }
-            context.replica.alarm(
-                "monitor-ports",
-                first.map { "members behind router \($0.key.device) are not checked: \($0.value.reason)" })
+            context.alarms.set(
+                .monitorPorts,
+                first.map {
+                    Alarm(
+                        .monitorPorts, "members behind router \($0.key.device) are not checked: \($0.value.reason)",
+                        remedy: "mend that; the leader keeps trying")
+                })
         }
     }
 

@@ -32,6 +32,7 @@ final class NodeContext: Sendable {
     let refusals: RefusalLog
 
     var name: String { identity.name }
+    var alarms: AlarmBoard { replica.alarms }
 
     /// Opens the files and the datapath.
     init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {

@@ -46,7 +46,7 @@ package struct NodeSecrets {
     }
 
     /// The alarm about authorities whose keys removed nodes know; `nil` if there is none.
-    package var authorityAlarm: String? {
+    package var authorityAlarm: Alarm? {
         var certain: [String] = []
         var possible: [String] = []
         for node in state.removed.values {
@@ -59,13 +59,15 @@ package struct NodeSecrets {
         }
         guard !certain.isEmpty || !possible.isEmpty else { return nil }
         let isRotating = state.authorities.count > 1
-        return "the key of the certificate authority \(certain.isEmpty ? "may be" : "is") known to removed nodes "
-            + "(\(Self.list(certain + possible))): \(Self.rotation)"
-            + (isRotating ? "; a rotation ends when all nodes are up or removed" : "")
+        let cause =
+            "the key of the certificate authority \(certain.isEmpty ? "may be" : "is") known to removed nodes "
+            + "(\(Self.list(certain + possible)))"
+        let end = isRotating ? "; a rotation ends when all nodes are up or removed" : ""
+        return Alarm(.removedAuthority, cause, remedy: Self.rotation + end)
     }
 
     /// The alarm about passwords that removed nodes know; `nil` if there is none.
-    package var passwordAlarm: String? {
+    package var passwordAlarm: Alarm? {
         let removed = state.knownSecrets.values.filter { state.removed[$0.node] != nil && !$0.passwords.isEmpty }
         guard !removed.isEmpty else { return nil }
         let current = passwords
@@ -79,8 +81,10 @@ package struct NodeSecrets {
             ports += exposed.map(\.port)
         }
         guard !nodes.isEmpty else { return nil }
-        return "the BGP passwords of \(Self.list(ports)) are known to removed nodes (\(Self.list(nodes))): "
-            + Self.newPasswords
+        return Alarm(
+            .removedPasswords,
+            "the BGP passwords of \(Self.list(ports)) are known to removed nodes (\(Self.list(nodes)))",
+            remedy: Self.newPasswords)
     }
 
     /// The current authorities whose keys a node has or had.

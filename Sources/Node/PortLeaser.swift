@@ -104,12 +104,10 @@ final class PortLeaser: NodeService {
         let names = pools.prefix(PortLeaser.named).compactMap { PortBlock.read(pool: $0) }
             .map { "\($0.router) \($0.address)" }.joined(separator: ", ")
         let more = pools.count > PortLeaser.named ? " and \(pools.count - PortLeaser.named) more" : ""
-        context.replica.alarm(
-            "ports",
-            pools.isEmpty
-                ? nil
-                : "no ports left to translate sources to: \(names)\(more); give the rule more addresses, or a wider range of ports"
-        )
+        let alarm = Alarm(
+            .ports, "no ports left to translate sources to: \(names)\(more)",
+            remedy: "give the rule more addresses, or a wider range of ports")
+        context.alarms.set(.ports, pools.isEmpty ? nil : alarm)
     }
 
     private func release(_ blocks: [UInt32], to pool: String) async -> WriteOutcome<Void> {

@@ -29,7 +29,7 @@ final class RemovalWatch: NodeService {
     private func search() {
         guard context.replica.withState({ !$0.removed.isEmpty }) else { return }
         let secrets = NodeSecrets(context.replica.state)
-        context.replica.alarm("removed-authority", secrets.authorityAlarm)
-        context.replica.alarm("removed-passwords", secrets.passwordAlarm)
+        context.alarms.set(.removedAuthority, secrets.authorityAlarm)
+        context.alarms.set(.removedPasswords, secrets.passwordAlarm)
     }
 }

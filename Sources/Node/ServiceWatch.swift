@@ -86,7 +86,7 @@ final class ServiceWatch: NodeService {
                 return !context.agent.canReach(host: host)
             }
             if local.isEmpty {
-                context.replica.alarm("services", nil)
+                context.alarms.clear(.services)
                 return
             }
             guard let links = try? RouteNetlink().links() else { return }
@@ -100,7 +100,8 @@ final class ServiceWatch: NodeService {
                 if problem != nil { watched.readiness.noteFailure(of: path) }
                 if let problem, trouble == nil { trouble = "nothing goes through \(path): \(problem)" }
             }
-            context.replica.alarm("services", trouble)
+            context.alarms.set(
+                .services, trouble.map { Alarm(.services, $0, remedy: "check that interface and its cable") })
             noteLost(topology, &watched.reports)
         }
     }

@@ -75,7 +75,7 @@ final class VXLANService: NodeService {
             }
         }
         isUsed.withLock { $0 = !wanted.isEmpty || evpn != nil }
-        context.replica.alarm("vxlan", reason)
+        context.alarms.set(.vxlan, reason.map { Alarm(.vxlan, $0, remedy: "mend that; the node keeps trying") })
     }
 
     /// Starts, updates or stops EVPN.
@@ -84,15 +84,15 @@ final class VXLANService: NodeService {
         guard let plan else {
             gateway.withLock { $0 = nil }
             old?.close()
-            return context.replica.alarm("evpn", nil)
+            return context.alarms.clear(.evpn)
         }
         if let old { return old.set(plan) }
         do {
             let new = try EVPNGateway(
                 plan, directory: context.configuration.directory.path + "/uplinks", say: context.say)
             gateway.withLock { $0 = new }
-            context.replica.alarm("evpn", nil)
-        } catch { context.replica.alarm("evpn", "\(error)") }
+            context.alarms.clear(.evpn)
+        } catch { context.alarms.raise(Alarm(.evpn, "\(error)", remedy: "see selvage bgp status")) }
     }
 
     /// Status of EVPN; `nil` if it isn't used. Queries the daemon, which may block.

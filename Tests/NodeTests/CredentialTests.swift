@@ -87,7 +87,7 @@ import Topology
         #expect(NodeSecrets(state).authorityAlarm == nil)
         try noteSecrets(2)
         try apply(.removeNode(NodeID(2)))
-        #expect(NodeSecrets(state).authorityAlarm?.contains("is known to removed nodes (n2)") == true)
+        #expect(NodeSecrets(state).authorityAlarm?.text.contains("is known to removed nodes (n2)") == true)
         var next = authority
         next.fingerprint = "bb"
         try apply(.putAuthority(next))
@@ -100,6 +100,6 @@ import Topology
         try apply(.removeNode(NodeID(2)), at: wallSeconds() - 100)
         #expect(NodeSecrets(state).authorityAlarm == nil)
         try apply(.removeNode(NodeID(3)), at: wallSeconds() + 100)
-        #expect(NodeSecrets(state).authorityAlarm?.contains("may be known to removed nodes (n3)") == true)
+        #expect(NodeSecrets(state).authorityAlarm?.text.contains("may be known to removed nodes (n3)") == true)
     }
 }

@@ -24,6 +24,16 @@ package struct StatusAnswer: Codable, Sendable {
     package var closed: [ClosedInterface]?
     /// Current problems, for display.
     package var problems: [String]
+    /// Those of the problems that are alarms, for programs. Nodes before 0.4.0 have no such list.
+    package var alarms: [RaisedAlarm]?
+
+    /// An ``Alarm``. Its kind is text, because newer nodes may have more kinds.
+    package struct RaisedAlarm: Codable, Sendable {
+        package var kind: String
+        package var subject: String
+        package var cause: String
+        package var remedy: String
+    }
 
     /// An interface that is closed to its host.
     package struct ClosedInterface: Codable, Sendable {
@@ -71,7 +81,11 @@ extension StatusAnswer {
             ClosedInterface(interface: $0.key, port: $0.value.isEmpty ? nil : $0.value)
         }
         problems += agent.boundaryProblems
-        problems += replica?.alarms ?? []
+        let raised = node.replica.alarms.all
+        problems += raised.map(\.text)
+        alarms = raised.map {
+            RaisedAlarm(kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy)
+        }
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes
         for peer in replica?.peers ?? [] {

@@ -158,6 +158,8 @@ struct cl_spawn {
     int kept;
     // What is added to its nice value; who may not be quicker than others is as they are.
     int niceness;
+    // Its working directory, if that exists behind the namespaces; NULL: none.
+    const char *directory;
 };
 // Starts a process; returns its id or -errno. Only async-signal-safe calls are made between fork and exec.
 int cl_spawn_process(const struct cl_spawn *spawn);
@@ -203,4 +205,17 @@ void cl_run_anywhere(void);
 // Asks for short turns on the processor, which begin soon: what a thread wants that is woken for one packet.
 void cl_run_soon(void);
 static inline void cl_prefetch_read(const void *address) { __builtin_prefetch(address); }
+
+// Maps a file of eight bytes for reading; NULL if it is no such file. Other processes may change the word at any time.
+const int64_t *cl_map_word(const char *path);
+int64_t cl_load_word(const int64_t *word);
+
+// Makes fsync and fdatasync of the calling thread and of its future children wait for an answer (seccomp_unotify(2)).
+// Returns the listener, or -errno.
+int cl_intercept_syncs(void);
+// Waits for the next such call. Returns 0 or -errno.
+int cl_next_sync(int listener, uint64_t *id);
+// Lets a call go on. Returns 0 or -errno.
+int cl_continue_sync(int listener, uint64_t id);
+
 #endif

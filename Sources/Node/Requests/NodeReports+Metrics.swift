@@ -66,6 +66,10 @@ extension NodeReports {
             "selvage_api_refusals_total", "Requests that the API refused with 401 or 403, and failed TLS handshakes.",
             context.refusals.count)
         text.gauge("selvage_alarms", "Active alarms.", status.alarms.count)
+        let raised = Dictionary(grouping: context.alarms.all, by: \.kind)
+        text.gauge(
+            "selvage_problems", "Problems that selvage status shows, by kind.",
+            Alarm.Kind.allCases.map { .init(raised[$0]?.count ?? 0, ("kind", $0.rawValue)) })
     }
 
     private func writePackets(_ text: inout MetricsText) {

@@ -126,8 +126,8 @@ extension Replica {
 
     private func accept(_ submission: Submission) {
         if let stopReason { return submission.answer.fail(.stopped(stopReason)) }
-        if let full = alarms["disk"] {
-            return submission.answer.fail(.refused(full, "free some space, then try again"))
+        if let full = alarms.first(.disk) {
+            return submission.answer.fail(.refused(full.cause, "free some space, then try again"))
         }
         submissions[submission.serial] = submission
         sendToLeader(submission.serial)

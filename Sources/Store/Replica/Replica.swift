@@ -85,7 +85,6 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     var ticksSinceFlush = 0
     /// Entries that were applied since the state's file was last brought up to date.
     var unflushed = 0
-    var alarms: [String: String] = [:]
     /// Nodes with the role of a voter, as of the last change of the cluster.
     var voters: Set<NodeID> = []
     /// The latest format of commands that the cluster accepts, as of its last change.
@@ -95,6 +94,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     private var announced: Status?
 
     // Accessible from all threads.
+    package let alarms: AlarmBoard
     let serials = Mutex(Serials())
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
@@ -116,6 +116,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     package init(_ configuration: Configuration, log: @escaping @Sendable (String) -> Void) throws {
         self.configuration = configuration
         self.log = log
+        alarms = AlarmBoard(log: log)
         let logStore = try LogStore(path: configuration.directory + "/log.db", owner: configuration.identity)
         var contents = try logStore.load()
         let store = try StateStore(path: configuration.directory + "/state.db")
@@ -289,14 +290,6 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         loop.execute { [self] in transport.closeOutdated(now: wallSeconds()) }
     }
 
-    /// Raises an alarm that ``status()`` shows. Without a text, clears it.
-    package func alarm(_ name: String, _ text: String?) {
-        loop.execute { [self] in
-            if let text, alarms[name] != text { log("alarm: \(text)") }
-            alarms[name] = text
-        }
-    }
-
     package func status() async throws -> ReplicaStatus {
         let nodes = Set(stateApplier.state.nodes.keys)
         return try await loop.submit { [self] in
@@ -318,7 +311,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                 leaderlessSeconds: raft.status.leader == nil
                     ? Double((NIODeadline.now() - leaderSeen).nanoseconds) / 1e9 : nil,
                 counters: transport.counters, refusals: transport.listener.recentRefusals,
-                alarms: alarms.sorted { $0.key < $1.key }.map(\.value), digests: stateApplier.knownDigests,
+                alarms: alarms.all.filter(\.kind.isClusterAlarm).map(\.text), digests: stateApplier.knownDigests,
                 stopped: stopReason)
         }
         .get()
@@ -335,7 +328,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     func stopped(_ reason: String) {
         stopReason = reason
         log("error: this node no longer takes part in the cluster: \(reason)")
-        alarms["stopped"] = "this node no longer takes part in the cluster: \(reason)"
+        alarms.raise(
+            Alarm(
+                .stopped, "this node no longer takes part in the cluster: \(reason)",
+                remedy: "mend that, then systemctl restart selvage"))
         failWaiting(.stopped(reason))
     }
 

@@ -27,7 +27,7 @@ package struct ReplicaStatus: Sendable {
     package var counters: TransportCounters
     /// The latest refused connections, with reasons.
     package var refusals: [String]
-    /// Problems that an operator should look at.
+    /// Texts of the alarms that concern the cluster.
     package var alarms: [String]
     /// Digests of the state at some entries. Nodes compare them in order to detect differences.
     package var digests: [(index: LogIndex, digest: StateDigest)]

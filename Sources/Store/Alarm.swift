@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Something that an operator should mend. It lasts as long as its cause.
+package struct Alarm: Hashable, Sendable {
+    /// What an alarm is about. Programs read the raw values, so they never change.
+    package enum Kind: String, Sendable, CaseIterable {
+        // Agreement.
+        case leader
+        case reserve
+        case lagging
+        case rollback
+        case clone
+        case stopped
+        case digest
+        case introduction
+        case address
+        // Disks.
+        case disk
+        case unwritable
+        case slowDisk = "slow-disk"
+        // Certificates and secrets.
+        case clock
+        case certificates
+        case authority
+        case secrets
+        case removedAuthority = "removed-authority"
+        case removedPasswords = "removed-passwords"
+        // The node and its host.
+        case job
+        case host
+        case datapath
+        case legs
+        case collector
+        case translatedSources = "translated-sources"
+        // Packets.
+        case tunnels
+        case datagrams
+        case uplinks
+        case withdrawn
+        case segment
+        case services
+        case vxlan
+        case evpn
+        case ports
+        case pool
+        case monitors
+        case monitorPorts = "monitor-ports"
+        case records
+
+        /// Whether `cluster status` shows it too, and ends with 1. That excludes what is normal while a host is maintained,
+        /// and what is a tenant's matter.
+        package var isClusterAlarm: Bool {
+            switch self {
+            case .leader, .reserve, .tunnels, .withdrawn, .segment, .pool: false
+            default: true
+            }
+        }
+    }
+
+    package var kind: Kind
+    /// Tells alarms of one kind apart: a host, a port, a pool. Empty if there can be only one.
+    package var subject: String
+    package var cause: String
+    package var remedy: String
+
+    package init(_ kind: Kind, about subject: String = "", _ cause: String, remedy: String) {
+        self.kind = kind
+        self.subject = subject
+        self.cause = cause
+        self.remedy = remedy
+    }
+
+    package var text: String { "\(cause): \(remedy)" }
+}

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+import Synchronization
+
+/// The current alarms of a node. Any thread may use it, and it never waits for a disk or another node.
+package final class AlarmBoard: Sendable {
+    /// Alarms of one kind, at most. More would bury the others.
+    package static let mostOfKind = 64
+
+    /// By kind and subject.
+    private let alarms = Mutex<[Alarm.Kind: [String: Alarm]]>([:])
+    private let log: @Sendable (String) -> Void
+
+    /// - Parameter log: receives a line when an alarm begins, ends, or changes in more than its figures.
+    package init(log: @escaping @Sendable (String) -> Void) { self.log = log }
+
+    /// In the order of kinds, then of subjects.
+    package var all: [Alarm] {
+        let current = alarms.withLock { $0 }
+        return Alarm.Kind.allCases.flatMap { kind in (current[kind] ?? [:]).values.sorted { $0.subject < $1.subject } }
+    }
+
+    package func first(_ kind: Alarm.Kind) -> Alarm? {
+        alarms.withLock { $0[kind]?.values.min { $0.subject < $1.subject } }
+    }
+
+    package func isRaised(_ kind: Alarm.Kind) -> Bool { first(kind) != nil }
+
+    /// Adds an alarm, or replaces the one of its kind and subject.
+    package func raise(_ alarm: Alarm) { change(alarm.kind) { $0[alarm.subject] = alarm } }
+
+    package func clear(_ kind: Alarm.Kind, about subject: String = "") { change(kind) { $0[subject] = nil } }
+
+    /// Replaces all alarms of a kind.
+    package func set(_ kind: Alarm.Kind, _ current: [Alarm]) {
+        assert(current.allSatisfy { $0.kind == kind })
+        change(kind) { $0 = Dictionary(current.map { ($0.subject, $0) }) { first, _ in first } }
+    }
+
+    /// Replaces all alarms of a kind by one or none.
+    package func set(_ kind: Alarm.Kind, _ alarm: Alarm?) { set(kind, alarm.map { [$0] } ?? []) }
+
+    private func change(_ kind: Alarm.Kind, _ edit: (inout [String: Alarm]) -> Void) {
+        let lines = alarms.withLock { alarms in
+            let old = alarms[kind] ?? [:]
+            var new = old
+            edit(&new)
+            for subject in new.keys.sorted().dropFirst(Self.mostOfKind) { new[subject] = nil }
+            alarms[kind] = new
+            return Self.lines(from: old, to: new)
+        }
+        for line in lines { log(line) }
+    }
+
+    private static func lines(from old: [String: Alarm], to new: [String: Alarm]) -> [String] {
+        guard old != new else { return [] }
+        func words(_ alarm: Alarm?) -> String? { alarm?.text.filter { !$0.isNumber } }
+        let ended = old.values.filter { new[$0.subject] == nil }
+        let begun = new.values.filter { words($0) != words(old[$0.subject]) }
+        return ended.map { "no longer so: \($0.cause)" }.sorted()
+            + begun.map { "\($0.kind.isClusterAlarm ? "alarm" : "warning"): \($0.text)" }.sorted()
+    }
+}
