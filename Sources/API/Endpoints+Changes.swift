@@ -177,7 +177,9 @@ struct ChangeEndpoints {
         }
         notes += manifest.topology.warnings(of: tenants)
         if manifest.lab != nil {
-            notes.append("the lab part is for selvage lab: its hosts and machines are ignored here")
+            notes.append(
+                "the lab part is for selvage lab: its hosts and machines are ignored here; change a running lab with selvage lab apply"
+            )
         }
         return (plan, notes.isEmpty || isLab ? nil : notes.joined(separator: "\n"))
     }

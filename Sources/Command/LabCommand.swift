@@ -24,7 +24,7 @@ struct LabCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Up.self, Down.self, Status.self, Check.self, Apply.self, Exec.self, Ping.self, Kill.self,
-            Start.self, Partition.self, Heal.self, Supervise.self,
+            Start.self, Partition.self, CutCommand.self, Heal.self, Clock.self, Disk.self, Supervise.self,
         ])
 
     struct Options: ParsableArguments {
@@ -49,10 +49,12 @@ struct LabCommand: AsyncParsableCommand {
         @Option(name: .customLong("lab"), help: "Name of the lab. Default: the file's name.") var name: String?
         @Flag(help: "Start only; do not check.") var noCheck = false
         @Flag(help: "Stay, and end the lab on Ctrl-C.") var attach = false
+        @Flag(help: "Give each host a disk of its own, for selvage lab disk.") var disks = false
 
         mutating func run() throws {
             if attach { try Signals.startCatching() }
-            let lab = try Lab.up(file: file, name: name ?? file.map(LabCommand.defaultName) ?? "example")
+            let lab = try Lab.up(
+                file: file, name: name ?? file.map(LabCommand.defaultName) ?? "example", hasDisks: disks)
             var isRight = true
             do {
                 if case .status(let status) = try lab.ask(.status) { LabPrinter.headline(status) }
@@ -149,6 +151,8 @@ struct LabCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "exec", abstract: "Run a command in a machine or on a host.",
             discussion: """
+                The command runs in the current directory.
+
                 selvage lab exec acme/web/vm1 -- ping 10.0.2.21
                 selvage lab exec h1 -- tcpdump -Z root -ni eth0    (in a lab that root started)
                 """)
@@ -233,7 +237,7 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Heal: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "heal", abstract: "End a partition: all hosts can reach each other again.")
+            commandName: "heal", abstract: "End partitions and cuts: all hosts can reach each other again.")
         @OptionGroup var options: Options
 
         mutating func run() throws {
@@ -249,7 +253,10 @@ struct LabCommand: AsyncParsableCommand {
         @Option var directory: String
         @Option var file: String
         @Option var ready: Int32
+        @Flag var disks = false
 
-        func run() throws { throw ExitCode(Supervisor.run(directory: directory, file: file, ready: ready)) }
+        func run() throws {
+            throw ExitCode(Supervisor.run(directory: directory, file: file, hasDisks: disks, ready: ready))
+        }
     }
 }

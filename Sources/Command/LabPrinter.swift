@@ -30,6 +30,7 @@ enum LabPrinter {
                     $0.problems.isEmpty ? "none" : $0.problems.joined(separator: "; "),
                 ]
             })
+        for cut in status.cuts ?? [] { print("cut: \(cut)") }
         print("")
         table(
             ["MACHINE", "HOST", "MAC", "ADDRESSES"],

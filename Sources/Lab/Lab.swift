@@ -37,7 +37,9 @@ package struct Lab: Sendable {
     }
 
     /// Starts a lab and returns when it is ready.
-    package static func up(file: String?, name: String) throws -> Lab {
+    ///
+    /// - Parameter hasDisks: whether each host gets a disk of its own.
+    package static func up(file: String?, name: String, hasDisks: Bool) throws -> Lab {
         let text = try file.map { try ManifestFile.text(at: $0) } ?? example
         let file = file ?? "example.yaml"
         let manifest = try ManifestReader.read(text, file: file)
@@ -56,10 +58,10 @@ package struct Lab: Sendable {
         try text.write(
             toFile: lab.directory.manifest, atomically: true, encoding: .utf8)
         do {
-            do { try lab.begin(file, mapsUser: true) } catch
+            do { try lab.begin(file, hasDisks: hasDisks, mapsUser: true) } catch
                 where getuid() == 0 && "\(error)".hasPrefix("\(coveredProc)")
             {
-                try lab.begin(file, mapsUser: false)
+                try lab.begin(file, hasDisks: hasDisks, mapsUser: false)
             }
         } catch {
             lab.down()
@@ -75,7 +77,7 @@ package struct Lab: Sendable {
         "run it as root or on the host, or start the container with --security-opt unmask=ALL (podman) or systempaths=unconfined (Docker)"
     )
 
-    private func begin(_ file: String, mapsUser: Bool) throws {
+    private func begin(_ file: String, hasDisks: Bool, mapsUser: Bool) throws {
         var ends: [Int32] = [0, 0]
         if pipe(&ends) < 0 { throw SystemError(errno, "make a pipe") }
         _ = fcntl(ends[0], F_SETFD, FD_CLOEXEC)
@@ -89,7 +91,7 @@ package struct Lab: Sendable {
             program: "/proc/self/exe",
             arguments: [
                 "selvage", "lab", "supervise", "--directory", directory.path, "--file", file, "--ready", "\(ends[1])",
-            ],
+            ] + (hasDisks ? ["--disks"] : []),
             input: null, output: log, error: log, ownSession: true, kept: ends[1])
         var stage: Int32 = 0
         var pid = spawn.startInNewNamespaces(mapUser: mapsUser, stage: &stage)
@@ -201,10 +203,11 @@ package struct Lab: Sendable {
         let program = Lab.find(command.first ?? "sh")
         signal(SIGINT, SIG_IGN)
         signal(SIGQUIT, SIG_IGN)
-        let child = try Spawn(
-            program: program, arguments: command, namespaces: descriptors.map(\.number), entersProcessNamespace: true
-        )
-        .start()
+        var spawn = Spawn(
+            program: program, arguments: command, namespaces: descriptors.map(\.number), entersProcessNamespace: true)
+        spawn.directory = FileManager.default.currentDirectoryPath
+        if plan.hosts.contains(place) { spawn.variables = [LabClock.variable: directory.clock(place)] }
+        let child = try spawn.start()
         var status: Int32 = 0
         cl_wait(child, 0, &status)
         return status

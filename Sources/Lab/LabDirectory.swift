@@ -68,6 +68,8 @@ package struct LabDirectory: Sendable {
     package func nodeUnderlay(_ host: String) -> String { "\(path)/\(host).underlay.yaml" }
     /// The files of a host's node.
     package func nodeData(_ host: String) -> String { "\(path)/\(host).data" }
+    /// The offset of a host's clock: see ``LabClock``.
+    func clock(_ host: String) -> String { "\(path)/\(host).clock" }
     /// The log of a host's node.
     package func nodeLog(_ host: String) -> String { "\(path)/\(host).log" }
     package var log: String { path + "/lab.log" }

@@ -16,6 +16,17 @@ package enum LabRequest: Codable, Sendable {
     case partition([[String]], zone: String?)
     /// Connect all hosts again.
     case heal
+    /// Lose these packets, too.
+    case cut([Cut])
+    case endCuts([Cut])
+    /// Set the clocks of hosts so many seconds ahead.
+    case clock(hosts: [String], offset: Int64)
+    case disk(host: String, DiskChange)
+}
+
+/// What can happen to the disk of a host.
+package enum DiskChange: String, Codable, Sendable, CaseIterable {
+    case full, hang, save, rollback, clone, ok
 }
 
 /// Answers of a lab's supervisor.
@@ -38,6 +49,8 @@ package struct LabStatus: Codable, Sendable {
     package var machines: [Machine]
     /// Number of the manifest's expectations.
     package var expectations: Int
+    /// Descriptions of the packets that are lost between hosts; absent without cuts.
+    package var cuts: [String]?
 
     /// A host.
     package struct Host: Codable, Sendable {

@@ -98,18 +98,22 @@ extension Supervisor {
     }
 
     private func spawn(_ host: String, _ arguments: [String], _ world: inout World) throws -> Int32 {
-        guard let namespace = world.hosts[host] else { throw LabError("\(host): no such host", "") }
+        guard let namespace = world.hosts[host] ?? world.clones[host] else {
+            throw LabError("\(host): no such host", "")
+        }
         let log = Glibc.open(directory.nodeLog(host), O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0o600)
         if log < 0 { throw SystemError(errno, "open \(directory.nodeLog(host))") }
         defer { close(log) }
-        return try Spawn(
-            program: "/proc/self/exe", arguments: arguments, namespaces: [namespace.descriptor.number], input: -1,
-            output: log, error: log
-        )
-        .start()
+        let start: @Sendable () throws -> Int32 = { [self, network = namespace.descriptor.number] in
+            var spawn = Spawn(
+                program: "/proc/self/exe", arguments: arguments, namespaces: [network], output: log, error: log)
+            spawn.variables = [LabClock.variable: directory.clock(host)]
+            return try spawn.start()
+        }
+        return try world.disks[host]?.start(start) ?? start()
     }
 
-    private func startNode(_ host: String, _ world: inout World) throws {
+    func startNode(_ host: String, _ world: inout World) throws {
         world.nodes[host] = try spawn(
             host,
             [
@@ -207,9 +211,19 @@ extension Supervisor {
     func kill(_ host: String) throws {
         if world.withLock({ killOutside(host, &$0) }) { return }
         try requireHost(host)
-        let pid = world.withLock { $0.nodes[host] ?? 0 }
-        guard pid > 0 else { throw LabError("the node of \(host) does not run", "selvage lab start \(host) starts it") }
+        guard nodeProcess(host) != nil else {
+            throw LabError("the node of \(host) does not run", "selvage lab start \(host) starts it")
+        }
+        killNode(host)
+    }
+
+    /// The process ID of a host's node; `nil` if it doesn't run.
+    func nodeProcess(_ host: String) -> Int32? { world.withLock { $0.nodes[host] }.flatMap { $0 > 0 ? $0 : nil } }
+
+    /// Kills a node if it runs, and waits for its end.
+    func killNode(_ host: String) {
+        guard let pid = nodeProcess(host) else { return }
         Glibc.kill(pid, SIGKILL)
-        while world.withLock({ $0.nodes[host] ?? 0 }) == pid { usleep(2000) }
+        while nodeProcess(host) == pid { usleep(2000) }
     }
 }

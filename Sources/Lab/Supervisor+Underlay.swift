@@ -30,31 +30,43 @@ extension Supervisor {
     func addCables(_ host: String, _ world: World, _ namespace: NetworkNamespace) throws {
         guard let topology = world.manifest?.topology else { return }
         if world.manifest?.lab?.fabric.isEmpty == false { return try addFabricCables(host, world, namespace) }
-        let route = try RouteNetlink()
         for (number, zone) in Self.zones(topology).enumerated() {
             guard let address = topology.hosts[host]?.tunnelAddresses[zone] else { continue }
-            let (cable, bridge) = (Self.cableName(host, number), Self.switchName(number))
+            let cable = Self.cableName(host, number)
             if interfaceExists(cable) { continue }
-            if !interfaceExists(bridge) {
-                try route.addBridge(bridge)
-                try route.setUp(bridge)
-            }
-            let interface = "eth\(number)"
-            try route.addVeth(
-                cable, mtu: topology.zones[zone]?.underlayMTU ?? 1500, peer: interface,
-                peerNamespace: namespace.descriptor.number)
-            Supervisor.sendSinglePackets(by: cable)
-            try route.setMaster(cable, bridge: bridge)
-            try route.setUp(cable)
-            try namespace.inside {
-                Supervisor.joinPackets(on: interface)
-                Supervisor.quietIPv6(on: interface)
-                let route = try RouteNetlink()
-                try route.setUp("lo")
-                try route.setUp(interface)
-                try route.addAddress(InterfaceAddress(address, length: 24), to: interface)
-            }
+            try plug(
+                namespace, cable: cable, zone: number, address: address, mtu: topology.zones[zone]?.underlayMTU ?? 1500)
         }
+    }
+
+    /// Connects a computer to the switch of a zone.
+    func plug(_ namespace: NetworkNamespace, cable: String, zone: Int, address: IPAddress, mtu: Int) throws {
+        let route = try RouteNetlink()
+        let bridge = Self.switchName(zone)
+        if !interfaceExists(bridge) {
+            try route.addBridge(bridge)
+            try route.setUp(bridge)
+        }
+        let interface = "eth\(zone)"
+        try route.addVeth(cable, mtu: mtu, peer: interface, peerNamespace: namespace.descriptor.number)
+        Supervisor.sendSinglePackets(by: cable)
+        try route.setMaster(cable, bridge: bridge)
+        try route.setUp(cable)
+        try namespace.inside {
+            Supervisor.joinPackets(on: interface)
+            Supervisor.quietIPv6(on: interface)
+            let route = try RouteNetlink()
+            try route.setUp("lo")
+            try route.setUp(interface)
+            try route.addAddress(InterfaceAddress(address, length: 24), to: interface)
+        }
+    }
+
+    func requireSwitches() throws {
+        guard let router = world.withLock({ $0.manifest?.lab?.fabric.first }) else { return }
+        throw LabError(
+            "this lab can't be partitioned: its hosts are connected by routers, not by switches",
+            "take down a cable instead: selvage lab exec \(router) -- ip link set HOST down")
     }
 
     func removeCables(_ host: String) {
@@ -64,11 +76,7 @@ extension Supervisor {
     /// Moves each group of hosts to a switch of its own, in one zone or in all. Packets on the way are lost, as when a switch
     /// fails.
     func partition(_ groups: [[String]], zone: String?) throws {
-        if let router = world.withLock({ $0.manifest?.lab?.fabric.first }) {
-            throw LabError(
-                "this lab can't be partitioned: its hosts are connected by routers, not by switches",
-                "take down a cable instead: selvage lab exec \(router) -- ip link set HOST down")
-        }
+        try requireSwitches()
         let (hosts, zones) = try cables(zone)
         for host in groups.joined() { try requireHost(host) }
         guard Set(groups.joined()).count == groups.joined().count else {
@@ -96,9 +104,10 @@ extension Supervisor {
         if zone == nil { world.withLock { $0.groups = all } }
     }
 
-    /// Moves all hosts back to the same switch, in all zones.
+    /// Moves all hosts back to the same switch, in all zones, and ends all cuts.
     func heal() throws {
         world.withLock { $0.groups = [] }
+        try world.withLock { try filter(by: [], &$0) }
         let (hosts, zones) = try cables(nil)
         let route = try RouteNetlink()
         for number in zones {

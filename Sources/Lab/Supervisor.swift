@@ -30,11 +30,18 @@ package final class Supervisor: Sendable {
         var outsideProcesses: [String: [Int32]] = [:]
         /// Groups of hosts that a partition of all zones separates from each other; empty: no such partition.
         var groups: [[String]] = []
+        var cuts: Set<Cut> = []
+        /// By host; empty unless hosts have disks of their own.
+        var disks: [String: LabDisk] = [:]
+        /// Computers that run a copy of a host's disk, by their name in ``nodes``.
+        var clones: [String: NetworkNamespace] = [:]
     }
     let world = Mutex(World())
     let nodes: LabNodes
+    private let hasDisks: Bool
 
-    private init(_ directory: LabDirectory) {
+    private init(_ directory: LabDirectory, hasDisks: Bool) {
+        self.hasDisks = hasDisks
         self.directory = directory
         nodes = LabNodes(directory: directory)
     }
@@ -44,9 +51,10 @@ package final class Supervisor: Sendable {
     /// - Parameters:
     ///   - directory: path of the lab's files.
     ///   - file: path of the manifest as the user typed it.
+    ///   - hasDisks: whether each host gets a ``LabDisk``.
     ///   - ready: descriptor that receives one line: `ready`, or the error.
-    package static func run(directory: String, file: String, ready: Int32) -> Int32 {
-        let supervisor = Supervisor(LabDirectory(path: directory))
+    package static func run(directory: String, file: String, hasDisks: Bool, ready: Int32) -> Int32 {
+        let supervisor = Supervisor(LabDirectory(path: directory), hasDisks: hasDisks)
         func say(_ line: String) -> Bool {
             let bytes = Array((line + "\n").utf8)
             return write(ready, bytes, bytes.count) == bytes.count
@@ -143,6 +151,8 @@ package final class Supervisor: Sendable {
         world.hosts[host] = namespace
         try addCables(host, world, namespace)
         try mountDevices(host, namespace)
+        try LabClock.set(offset: 0, in: directory.clock(host))
+        if hasDisks { world.disks[host] = try LabDisk(at: directory.nodeData(host)) }
     }
 
     /// Disables duplicate address detection, because a lab's addresses are unique, and router solicitations.
@@ -164,7 +174,9 @@ package final class Supervisor: Sendable {
             Glibc.kill(node, isRouted ? SIGKILL : SIGTERM)
             for _ in 0..<200 where isRouted && RunningProcess(node).name != nil { usleep(5000) }
         }
+        try filter(by: world.cuts.filter { $0.from != host && $0.to != host }, &world)
         world.hosts[host] = nil
+        world.disks.removeValue(forKey: host)?.unmount()
         removeCables(host)
         removeFabricCables(host, world)
         unmountDevices(host)
@@ -194,6 +206,10 @@ package final class Supervisor: Sendable {
         case .kill(let host): return attempt { try kill(host) }
         case .partition(let groups, let zone): return attempt { try partition(groups, zone: zone) }
         case .heal: return attempt { try heal() }
+        case .cut(let cuts): return attempt { try begin(cuts) }
+        case .endCuts(let cuts): return attempt { try end(cuts) }
+        case .clock(let hosts, let offset): return attempt { try setClock(of: hosts, offset: offset) }
+        case .disk(let host, let what): return attempt { try change(diskOf: host, what) }
         }
     }
 
@@ -229,6 +245,7 @@ package final class Supervisor: Sendable {
     private func status() -> LabStatus {
         let (file, manifest, running, groups) = world.withLock { ($0.file, $0.manifest, $0.nodes, $0.groups) }
         let plan = manifest?.lab ?? LabPlan()
+        let cuts = world.withLock { $0.cuts }.map(\.description).sorted()
         return LabStatus(
             name: directory.name, manifest: file,
             hosts: plan.hosts.map { host in
@@ -254,7 +271,7 @@ package final class Supervisor: Sendable {
                 }
                 return LabStatus.Machine(
                     port: path.description, host: machine.host, addresses: addresses, mac: machine.mac.description)
-            }, expectations: plan.expectations.count)
+            }, expectations: plan.expectations.count, cuts: cuts.isEmpty ? nil : cuts)
     }
 
     // MARK: - Checks

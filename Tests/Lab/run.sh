@@ -67,6 +67,7 @@ quiet_labs() {
         done
     fi
     quiet script "changes to a running lab" apply.sh
+    quiet script "cuts, clocks and disks of a lab" means.sh
     quiet script "what operators do to their clusters" operators.sh
     quiet script "machines that ask for addresses" dhcp.sh
     quiet script "machines that make themselves addresses" slaac.sh
