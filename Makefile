@@ -21,12 +21,14 @@ FROM := $(or $(FROM),$(shell date +%s)0000)
 # `full`: what `make test-all` adds.
 DEPTH ?=
 WRITES ?= 2000
+# Seeds of mishaps: three fixed ones, or at full depth new ones, enough for each kind to come alone.
+MISHAPS ?= $(if $(DEPTH),$(shell seq $(FROM) $$(($(FROM) + 23))),2 3 12)
 FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-x86_64.a) \
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster package upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster mishaps package upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -38,11 +40,11 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 	@$(BIN) lab down --lab $(basename $(notdir $(LAB))) >/dev/null 2>&1 || true
 	$(BIN) lab up $(LAB)
 
-test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, package, kernel
+test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, mishaps, package, kernel
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and upgrades from all releases: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples package floors unit kernel guests upgrade operation integrations fuzz
+	$(MAKE) DEPTH=full lint build sim cluster examples mishaps package floors unit kernel guests upgrade operation integrations fuzz
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -92,6 +94,9 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
+
+mishaps: build setup-test    ## labs whose hosts, cables, clocks and disks fail by a seeded schedule (MISHAPS="SEED...")
+	/usr/bin/python3 -B Tests/Mishaps/mishaps.py $(abspath $(BIN)) $(MISHAPS)
 
 package: build setup-test    ## the Debian package in containers: install, plugins, purge
 	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))

@@ -1,0 +1,37 @@
+"""The mishaps that a seed draws, and when they begin and end."""
+
+from kinds import KINDS, LongRest, NewAddresses, Rollback
+
+# Seconds. A long mishap outlasts the ten in which `status` has to notice it.
+LONG = (13, 15)
+SHORT = (0.5, 4)
+# A second one of these would use up the authority's ten years, addresses or the saved disk.
+ONCE = (LongRest, NewAddresses, Rollback)
+
+
+def first_kind(seed):
+    """Consecutive seeds try each kind alone."""
+    return KINDS[seed % len(KINDS)]
+
+
+def draw(seed, random, layout):
+    """Two episodes, one mishap alone and then several that overlap. Each is a list of (begin, end, mishap)."""
+    alone = first_kind(seed)(random, layout)
+    used = {type(alone)}
+    together = []
+    wanted = random.randint(2, 3)
+    for _ in range(100):
+        kind = random.choice(KINDS)
+        is_first = not together
+        if kind.least_hosts > len(layout.hosts) or kind.needs_calm and not is_first or kind in ONCE and kind in used:
+            continue
+        mishap = kind(random, layout)
+        if any(mishap.claims & other.claims for _, _, other in together):
+            continue
+        begin = 0 if is_first else random.uniform(0.1, 3)
+        length = random.uniform(*(LONG if is_first or random.random() < 0.75 else SHORT))
+        together.append((begin, begin + length, mishap))
+        used.add(kind)
+        if len(together) == wanted:
+            break
+    return [[(0, random.uniform(*LONG), alone)], together]
