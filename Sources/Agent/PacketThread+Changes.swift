@@ -229,12 +229,17 @@ extension PacketThread {
     /// Re-evaluates flows of an earlier run from their keys. Flows that are still right are installed over themselves, which leaves no gap.
     /// The others are removed.
     func inherit(_ inherited: [InheritedFlow], _ thread: any DatapathThread) {
+        let use = InheritedUse(inherited)
         for old in inherited {
             guard let id = old.id, flows.find(id) == nil else { continue }
             if epoch.ingress(old.key.inPort) != nil {
                 resimulate(old.key)
-                // The earlier run forwarded packets of this flow, so the connection exists: learn it.
+                // The flow's connection existed. Learn it again, unless it has expired while no node ran.
                 if simulator.verdict.beginsConnection {
+                    guard use.keepsAlive(simulator.verdict, of: old, state, now: now) else {
+                        thread.remove(id)
+                        continue
+                    }
                     learnFromVerdict(thread, isPacket: false)
                     resimulate(old.key)
                 }

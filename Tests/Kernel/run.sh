@@ -36,6 +36,7 @@ DATAPATH=kernel run bash ../Lab/frames.sh "$SELVAGE"
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh
 run bash others.sh
+run bash expired.sh
 [ -n "$depth" ] || DATAPATH=kernel STEPS=11 CASES=no run bash ../Lab/boundary.sh "$SELVAGE"
 run bash offloads.sh userspace
 export DATAPATH=kernel
