@@ -18,15 +18,27 @@ struct Probe: Sendable {
 /// themselves, under a key of their own, so they test the path of tenants' packets. If the underlay has several equal routes, BFD tests one
 /// of them.
 ///
+/// Once a second a probe is sent again, padded to the tunnel's MTU. These copies don't count for BFD: they only show whether the
+/// underlay carries packets of full size.
+///
 /// The first packet thread keeps the time and sends. So a host whose forwarding is stuck falls silent.
 package final class PathProber: Sendable {
     private struct Target: Sendable {
         var host: String
         var port: PortNumber
+        var zone: TunnelZone
+    }
+    /// Times of a tunnel's probes, monotonic nanoseconds.
+    private struct Times {
+        var received: UInt64?
+        /// The last full-size probe, or else the first sign that the other end sends them; `nil` if it sends none.
+        var fullSizeReceived: UInt64?
+        var fullSizeSent: UInt64 = 0
     }
     private struct State {
         var monitor: PathMonitor<TunnelPath>
         var targets: [TunnelPath: Target] = [:]
+        var times: [TunnelPath: Times] = [:]
         var choice = PathChoice()
         var down: Set<TunnelPath> = []
         /// Number of changes so far, which orders ``News``.
@@ -78,11 +90,13 @@ package final class PathProber: Sendable {
             for tunnel in topology.tunnels(from: host, to: other) {
                 let end = TunnelEnd(encapsulation: tunnel.zone.encapsulation, local: tunnel.local)
                 guard let port = ports[end] else { continue }
-                targets[TunnelPath(end: end, remote: tunnel.remote)] = Target(host: other, port: port)
+                targets[TunnelPath(end: end, remote: tunnel.remote)] = Target(
+                    host: other, port: port, zone: tunnel.zone)
             }
         }
         let news = state.withLock { state in
             state.targets = targets
+            state.times = state.times.filter { targets[$0.key] != nil }
             state.monitor.setPaths(Set(targets.keys), now: monotonicNanoseconds())
             return updateChoice(&state)
         }
@@ -98,7 +112,7 @@ package final class PathProber: Sendable {
             guard now >= state.monitor.nextDue else { return ([], nil) }
             let effects = state.monitor.tick(now: now)
             let hasChanged = effects.contains { if case .changed = $0 { true } else { false } }
-            return (probes(effects, state), hasChanged ? updateChoice(&state) : nil)
+            return (probes(effects, &state, now), hasChanged ? updateChoice(&state) : nil)
         }
         tell(news)
         return toSend
@@ -127,14 +141,22 @@ package final class PathProber: Sendable {
             key.destinationPort == PathProber.port, packet.layout.transport > 0
         else { return }
         let bytes = UnsafeRawBufferPointer(packet.bytes).dropFirst(Int(packet.layout.transport) + 8)
-        guard let control = try? BFDPacket(reading: [UInt8](bytes)) else { return }
+        let isFullSize = bytes.count >= PathProber.leastFullSize
+        guard let control = try? BFDPacket(reading: [UInt8](bytes.prefix(PathProber.leastFullSize))) else { return }
         let (local, remote) = (key.tunnelDestinationWords, key.tunnelSourceWords)
         let path = TunnelPath(
             end: TunnelEnd(
                 encapsulation: encapsulation, local: IPAddress(high: local.0, low: local.1, family: .ipv4)),
             remote: IPAddress(high: remote.0, low: remote.1, family: .ipv4))
         let now = monotonicNanoseconds()
-        let (news, isSooner) = state.withLock { state in
+        let (news, isSooner) = state.withLock { state -> (News?, Bool) in
+            guard state.targets[path] != nil else { return (nil, false) }
+            var times = state.times[path] ?? Times()
+            times.received = now
+            if isFullSize || times.fullSizeReceived == nil { times.fullSizeReceived = now }
+            if key.sourcePort != PathProber.sourcePort { times.fullSizeReceived = nil }
+            state.times[path] = times
+            if isFullSize { return (nil, false) }
             // Probes come all the time, changes hardly ever.
             let due = state.monitor.nextDue
             let hasChanged = !state.monitor.receive(control, on: path, now: now).isEmpty
@@ -198,7 +220,10 @@ package final class PathProber: Sendable {
         return state.withLock { state in
             state.monitor.statuses.compactMap { status in
                 state.targets[status.path].map { target in
-                    TunnelReport(host: target.host, status, now: now)
+                    let times = state.times[status.path]
+                    return TunnelReport(
+                        host: target.host, status, underlayMTU: target.zone.underlayMTU, received: times?.received,
+                        fullSizeReceived: times?.fullSizeReceived, now: now)
                 }
             }
         }
@@ -208,31 +233,49 @@ package final class PathProber: Sendable {
 
     /// UDP port of single-hop BFD control packets (RFC 5881 section 4).
     static let port: UInt16 = 3784
-    /// A source port of the range in RFC 5881 section 4. Packet analyzers take its first port for another protocol.
-    private static let sourcePort: UInt16 = 49_153
+    /// A source port of the range in RFC 5881 section 4. It marks nodes that exchange full-size probes: versions before 0.4.0
+    /// use the port below it, and get none.
+    private static let sourcePort: UInt16 = 49_154
+    /// Bytes of UDP payload from which a probe is a full-size one. A BFD packet has fewer.
+    private static let leastFullSize = 256
+    /// Largest full-size probe, bytes of layer 3. It fills a jumbo frame.
+    private static let mostFullSize = 9000
+    private static let fullSizeNanoseconds: UInt64 = 1_000_000_000
     /// Addresses of the two ends: a /31, so that a BFD daemon on a VXLAN device can be the other end.
     private static let source = IPAddress(IPv4Address(bits: 0xa9fe_0101))
     private static let destination = IPAddress(IPv4Address(bits: 0xa9fe_0100))
     /// MAC of any tunnel's end, for BFD (RFC 8971).
     private static let destinationMAC = MACAddress(bits: 0x0000_5e00_5202)
 
-    private func probes(_ effects: [PathMonitor<TunnelPath>.Effect], _ state: borrowing State) -> [Probe] {
+    private func probes(_ effects: [PathMonitor<TunnelPath>.Effect], _ state: inout State, _ now: UInt64) -> [Probe] {
         var probes: [Probe] = []
         for effect in effects {
             guard case .send(let path, let packet) = effect, let target = state.targets[path] else { continue }
-            // Selvage recognizes probes by their tunnel key. Addresses are for other implementations of BFD.
-            let frame = Frame.udp(
-                etherSource: MACAddress(bits: 0x0200_0000_0000 | UInt64(packet.own)),
-                etherDestination: PathProber.destinationMAC,
-                source: PathProber.source, destination: PathProber.destination, sourcePort: PathProber.sourcePort,
-                destinationPort: PathProber.port, ttl: 255, tos: 0xc0, data: packet.bytes)
-            var header = TunnelHeader(id: TunnelKeys.probe, source: path.end.local, destination: path.remote)
-            // Network control (RFC 2474 section 4.2.2.1). A probe that waits in a queue would make the tunnel look broken.
-            header.tos = 0xc0
-            header.priority = UnderlayQueues.probePriority
-            probes.append(Probe(frame: frame, actions: [.setTunnel(header), .output(target.port)]))
+            probes.append(probe(packet, on: path, target))
+            guard packet.state == .up, let times = state.times[path], times.fullSizeReceived != nil,
+                now >= times.fullSizeSent + PathProber.fullSizeNanoseconds
+            else { continue }
+            state.times[path]?.fullSizeSent = now
+            let size = min(target.zone.overlayMTU(underlay: path.remote.family), PathProber.mostFullSize)
+            // The headers of IPv4 and UDP have 28 bytes.
+            probes.append(probe(packet, on: path, target, padding: size - 28 - BFDPacket.length))
         }
         return probes
+    }
+
+    private func probe(_ packet: BFDPacket, on path: TunnelPath, _ target: Target, padding: Int = 0) -> Probe {
+        // Selvage recognizes probes by their tunnel key. Addresses are for other implementations of BFD.
+        let frame = Frame.udp(
+            etherSource: MACAddress(bits: 0x0200_0000_0000 | UInt64(packet.own)),
+            etherDestination: PathProber.destinationMAC,
+            source: PathProber.source, destination: PathProber.destination, sourcePort: PathProber.sourcePort,
+            destinationPort: PathProber.port, ttl: 255, tos: 0xc0,
+            data: packet.bytes + [UInt8](repeating: 0, count: padding))
+        var header = TunnelHeader(id: TunnelKeys.probe, source: path.end.local, destination: path.remote)
+        // Network control (RFC 2474 section 4.2.2.1). A probe that waits in a queue would make the tunnel look broken.
+        header.tos = 0xc0
+        header.priority = UnderlayQueues.probePriority
+        return Probe(frame: frame, actions: [.setTunnel(header), .output(target.port)])
     }
 }
 
@@ -252,17 +295,31 @@ package struct TunnelReport: Sendable {
     package var detectionSeconds: Double
     package var sent: UInt64
     package var received: UInt64
+    package var underlayMTU: Int
+    /// Seconds since a probe arrived; `nil`: none ever did.
+    package var silenceSeconds: Double?
+    /// Seconds for which it has been up without a full-size probe arriving; `nil` if it isn't up, or the other end sends none.
+    package var fullSizeSilenceSeconds: Double?
+}
 
-    init(host: String, _ status: PathMonitor<TunnelPath>.Status, now: UInt64) {
+extension TunnelReport {
+    init(
+        host: String, _ status: PathMonitor<TunnelPath>.Status, underlayMTU: Int, received lastReceived: UInt64?,
+        fullSizeReceived: UInt64?, now: UInt64
+    ) {
+        func age(_ time: UInt64) -> Double { now > time ? Double(now - time) / 1e9 : 0 }
         self.host = host
         encapsulation = status.path.end.encapsulation.rawValue
         local = status.path.end.local
         remote = status.path.remote
         state = status.state
-        seconds = now > status.since ? Double(now - status.since) / 1e9 : 0
+        seconds = age(status.since)
         failures = status.failures
         detectionSeconds = Double(status.detectionTime) / 1e9
         sent = status.sent
         received = status.received
+        self.underlayMTU = underlayMTU
+        silenceSeconds = lastReceived.map(age)
+        fullSizeSilenceSeconds = status.state == .up ? fullSizeReceived.map { age(max($0, status.since)) } : nil
     }
 }

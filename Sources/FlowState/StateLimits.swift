@@ -78,6 +78,8 @@ package enum StateLimits {
     static let askedNanoseconds: UInt64 = 1_000_000_000
     /// Bytes of rows in one answer when tables are compared.
     static let answerBytes = 512 << 10
+    /// Bytes of datagrams that wait to go to one peer over TLS. The peer requests again what found no room.
+    static let streamedBytes = 256 << 10
     /// Quiet time after which a bucket is compared. Buckets that changed later differ only because rows are in transit.
     package static let settledNanoseconds: UInt64 = 300_000_000
 }

@@ -34,6 +34,9 @@ package struct StatePortCounters: Sendable, Equatable {
 ///
 /// Header: version (1 byte), number of the secret (1), the sender's start, truncated (4), its id (8), counter (8). The header,
 /// the receiver's id and the receiver's start are authenticated with the payload. An authentication tag of 16 bytes follows.
+///
+/// A *greeting* tells a peer the sender's start where TLS can't. Its header has all ones for the start, and the whole start behind
+/// the counter (8). It has no payload, and fits any start of the receiver. A replayed one is harmless: only a later start counts.
 package final class StatePort: StateTransport {
     /// Address and current start of a peer.
     package struct Peer: Sendable, Equatable {
@@ -52,6 +55,8 @@ package final class StatePort: StateTransport {
 
     static let version: UInt8 = 1
     static let headerBytes = 22
+    private static let greetingStart = UInt32.max
+    private static let greetingBytes = headerBytes + 8
     /// Maximum length of a received datagram, header included.
     static let largest = 9000
     /// Datagrams that are read before due work is done.
@@ -185,12 +190,17 @@ package final class StatePort: StateTransport {
 
     /// Makes the kernel drop datagrams that aren't from a known start of a peer. So strangers can't keep this node busy.
     private func accept(only peers: [PeerID: Peer]) throws(SystemError) {
-        var words: [UInt32] = []
-        for (id, peer) in peers where peer.epoch != 0 {
-            words += [
-                UInt32(truncatingIfNeeded: peer.epoch), UInt32(id.value >> 32), UInt32(truncatingIfNeeded: id.value),
-            ]
+        let starts = peers.filter { $0.value.epoch != 0 }.map { ($0.key, UInt32(truncatingIfNeeded: $0.value.epoch)) }
+        do {
+            try accept(only: starts + peers.keys.map { ($0, StatePort.greetingStart) })
+        } catch {
+            // In a very large cluster, the filter has no room for greetings.
+            try accept(only: starts)
         }
+    }
+
+    private func accept(only senders: [(id: PeerID, start: UInt32)]) throws(SystemError) {
+        let words = senders.flatMap { [$0.start, UInt32($0.id.value >> 32), UInt32(truncatingIfNeeded: $0.id.value)] }
         _ = try SystemError.check(
             cl_datagram_accept_only(
                 socket.number, Int32(StatePort.headerBytes + DatagramKey.tagBytes), Int32(StatePort.largest),
@@ -259,6 +269,26 @@ package final class StatePort: StateTransport {
         }
     }
 
+    /// Sends a greeting, unless there is no key or no address yet.
+    package func greet(_ peer: PeerID) {
+        sending.withLock { sending in
+            guard let address = sending.addresses[peer], let sealer = sending.sealer else { return }
+            let counter = sending.counter
+            sending.counter += 1
+            var out = ByteWriter()
+            out.raw([StatePort.version, sending.number])
+            out.number(StatePort.greetingStart)
+            for number in [own.value, counter, epoch] { out.number(number) }
+            var datagram = out.finish()
+            guard
+                sealer.key.seal(
+                    &datagram, header: StatePort.greetingBytes, counter: counter,
+                    additionalData: StatePort.additionalData(peer, epoch: 0))
+            else { return }
+            _ = cl_datagram_send(socket.number, address.bytes, Int32(address.bytes.count), datagram, datagram.count)
+        }
+    }
+
     // MARK: - Receiving
 
     /// Wakes the receiving thread, so that it does due work. Thread-safe.
@@ -274,7 +304,11 @@ package final class StatePort: StateTransport {
     /// - Parameters:
     ///   - receive: takes an authentic datagram, its sender and the time.
     ///   - step: does due work and returns the time when more is due. Times are nanoseconds of the monotonic clock.
-    package func run(receive: ([UInt8], PeerID, UInt64) -> Void, step: (UInt64) -> UInt64) {
+    ///   - greeted: takes a peer and a start of it that is later than the known one.
+    package func run(
+        receive: ([UInt8], PeerID, UInt64) -> Void, step: (UInt64) -> UInt64,
+        greeted: (PeerID, UInt64) -> Void = { _, _ in }
+    ) {
         var openers: [PeerID: [UInt8: Opener]] = [:]
         // Not initialized: only the pages that datagrams reach take memory.
         let buffer = UnsafeMutableRawPointer.allocate(byteCount: StatePort.largest * StatePort.burst, alignment: 16)
@@ -314,10 +348,41 @@ package final class StatePort: StateTransport {
                 // Longer datagrams were truncated: reject them as malformed.
                 let length = lengths[place] > StatePort.largest ? 0 : Int(lengths[place])
                 let datagram = UnsafeMutableRawBufferPointer(start: buffer + place * StatePort.largest, count: length)
-                if let (bytes, sender) = open(datagram, &openers) { receive(bytes, sender, now) }
+                if StatePort.isGreeting(datagram) {
+                    if let (sender, epoch) = open(greeting: datagram) { greeted(sender, epoch) }
+                } else if let (bytes, sender) = open(datagram, &openers) {
+                    receive(bytes, sender, now)
+                }
             }
             due = step(now)
         }
+    }
+
+    private static func isGreeting(_ datagram: UnsafeMutableRawBufferPointer) -> Bool {
+        datagram.count == greetingBytes + DatagramKey.tagBytes && datagram[0] == version
+            && datagram.loadUnaligned(fromByteOffset: 2, as: UInt32.self) == greetingStart
+    }
+
+    /// The sender and start of a greeting; `nil` if it isn't authentic, or its start is no news.
+    private func open(greeting: UnsafeMutableRawBufferPointer) -> (PeerID, UInt64)? {
+        func number(at offset: Int) -> UInt64 {
+            UInt64(bigEndian: greeting.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+        }
+        let sender = PeerID(number(at: 6))
+        let epoch = number(at: StatePort.headerBytes)
+        let secretNumber = greeting[1]
+        let secret: [UInt8]? = receiving.withLock { receiving in
+            receiving.peers[sender].flatMap { $0.epoch < epoch ? receiving.secrets[secretNumber] : nil }
+        }
+        guard let secret, var key = try? DatagramKey(secret: secret, info: info(sender, epoch), seals: false) else {
+            return nil
+        }
+        let content = key.open(
+            greeting, header: StatePort.greetingBytes, counter: number(at: 14),
+            additionalData: StatePort.additionalData(own, epoch: 0))
+        if content != nil { return (sender, epoch) }
+        receiving.withLock { $0.counters.forged &+= 1 }
+        return nil
     }
 
     /// Decrypts a datagram in place; `nil` if it isn't authentic.

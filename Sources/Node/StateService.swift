@@ -18,6 +18,7 @@ import Wire
 final class StateService: NodeService, ReplicationSource {
     let context: NodeContext
     let port: StatePort
+    let stream: StateStream
     let keys: StateKeys
     let replication: FlowReplication
     /// Liveness of the other nodes, by gossip. Consensus doesn't depend on it.
@@ -26,6 +27,9 @@ final class StateService: NodeService, ReplicationSource {
     private let toCompare: AsyncStream<(peer: PeerID, isFull: Bool)>.Continuation
     private struct Progress {
         var peers: [PeerID: StatePort.Peer] = [:]
+        /// Starts that only greetings have told, each with the start that TLS or the log had told by then. They count until
+        /// these tell another one.
+        var greeted: [PeerID: (epoch: UInt64, after: UInt64)] = [:]
         var secrets: [UInt8: StateKeyRecord] = [:]
         /// Whether a round of ``keepSecrets()`` is in progress.
         var isKeeping = false
@@ -55,6 +59,16 @@ final class StateService: NodeService, ReplicationSource {
         let own = PeerID(identity.id.value)
         port = try StatePort(
             own: own, epoch: context.replica.epoch, cluster: identity.cluster, port: UInt16(address.port))
+        stream = StateStream(beside: port, epoch: context.replica.epoch) { peer, batch in
+            do {
+                let answer = try await context.ask(NodeID(peer.value), .streamState, batch, seconds: Self.patience)
+                return .taken(hasSecret: answer.first == 1)
+            } catch StoreRefusal.remote {
+                return .refused
+            } catch {
+                return .unreachable
+            }
+        }
         keys = try StateKeys(context.configuration.directory)
         worker = try SerialThread("sel-peers")
         membership = Mutex(
@@ -69,7 +83,7 @@ final class StateService: NodeService, ReplicationSource {
             RowStamps(
                 origin: StateService.number(of: own), offset: UInt64(max(0, wallSeconds())) * 1_000_000_000 &- now))
         replication = FlowReplication(
-            agent.state, over: port, onNews: { agent.stateChanged($0) },
+            agent.state, over: stream, onNews: { agent.stateChanged($0) },
             onUnknown: { agent.stateUnknown($0) },
             onCompare: { [toCompare] in toCompare.yield(($0, true)) },
             onPending: { [port] in port.wake() })
@@ -91,14 +105,57 @@ final class StateService: NodeService, ReplicationSource {
     func connect() throws {
         _ = try NamedThread("sel-state") { [self] in
             port.run(
-                receive: { replication.receive($0, from: $1, now: $2, onMembership: heard) },
+                receive: { datagram, peer, now in
+                    stream.noteDatagram(from: peer, now: now)
+                    replication.receive(datagram, from: peer, now: now, onMembership: heard)
+                },
                 step: { now in
+                    stream.check(now: now, channel: replication.status(of:))
                     let (effects, due) = membership.withLock { ($0.tick(now: now), $0.nextDue) }
                     perform(effects)
                     return min(replication.step(now: now), due)
-                })
+                }, greeted: greeted(by:epoch:))
         }
         followSoon()
+    }
+
+    /// Adopts the start of a peer that has restarted while TLS fails. A peer that still answers hasn't restarted: the greeting is
+    /// a clone's.
+    private func greeted(by peer: PeerID, epoch: UInt64) {
+        guard stream.statuses(now: monotonicNanoseconds())[peer]?.isAnswering == false else { return }
+        let isNews = progress.withLock { progress in
+            guard let known = progress.peers[peer]?.epoch, epoch > max(known, progress.greeted[peer]?.epoch ?? 0) else {
+                return false
+            }
+            progress.greeted[peer] = (epoch, progress.greeted[peer]?.after ?? known)
+            return true
+        }
+        if isNews { followSoon() }
+    }
+
+    /// The start at which a peer runs, given the one that TLS or the log has told.
+    private func epoch(of peer: PeerID, told: UInt64) -> UInt64 {
+        progress.withLock { progress in
+            if progress.greeted[peer]?.after != told { progress.greeted[peer] = nil }
+            return progress.greeted[peer]?.epoch ?? told
+        }
+    }
+
+    /// Takes datagrams that another node sent over TLS.
+    func take(streamed bytes: [UInt8], from node: NodeID) throws {
+        let peer = PeerID(node.value)
+        let now = monotonicNanoseconds()
+        for datagram in stream.receive(try StreamBatch(reading: bytes), from: peer, now: now) {
+            replication.receive(datagram, from: peer, now: now, onMembership: heard)
+        }
+        // Acknowledgements are due now.
+        port.wake()
+    }
+
+    /// Whether this node can decrypt what the others send.
+    var hasActiveSecret: Bool {
+        context.replica.withState { $0.stateKeys.values.first { $0.state == .active } }
+            .map { keys[$0.fingerprint] != nil } ?? false
     }
 
     private func heard(from peer: PeerID, _ message: MembershipMessage) {
@@ -168,7 +225,7 @@ final class StateService: NodeService, ReplicationSource {
             let id = PeerID(record.id.value)
             peers[id] = StatePort.Peer(
                 host: detours[record.name]?.replacing(address.host) ?? address.host, port: address.port,
-                epoch: max(record.epoch, starts[record.id] ?? 0))
+                epoch: epoch(of: id, told: max(record.epoch, starts[record.id] ?? 0)))
             names[record.name] = id
         }
         let (before, isOther) = progress.withLock { progress in
@@ -190,6 +247,7 @@ final class StateService: NodeService, ReplicationSource {
         for (id, peer) in peers {
             if let old = before[id], old.epoch != peer.epoch { replication.began(id) }
         }
+        stream.setPeers(peers.mapValues(\.epoch), now: monotonicNanoseconds())
         context.agent.setReplication(replication, peers: names)
     }
 
@@ -210,6 +268,9 @@ final class StateService: NodeService, ReplicationSource {
             group.addTask { [self] in
                 while !Task.isCancelled {
                     await Beat.next(StateService.rounds)
+                    for (peer, status) in stream.statuses(now: monotonicNanoseconds()) where !status.isAnswering {
+                        port.greet(peer)
+                    }
                     // First retry full comparisons that failed.
                     let owed = progress.withLock { $0.owed.filter($0.peers.keys.contains) }
                     for peer in owed { toCompare.yield((peer, true)) }

@@ -24,6 +24,7 @@ private final class Pair: Sendable {
     let b: StatePort
     let ports: (UInt16, UInt16)
     let got = Mutex<[String]>([])
+    let greeted = Mutex<[UInt64]>([])
     private let threads = Mutex<[NamedThread]>([])
 
     /// A port of a node, at a number that is free: many tests may run on one machine.
@@ -46,7 +47,7 @@ private final class Pair: Sendable {
             self.b.run(
                 receive: { bytes, sender, _ in
                     self.got.withLock { $0.append("\(sender.value) \(String(decoding: bytes, as: UTF8.self))") }
-                }, step: { $0 + 10_000_000 })
+                }, step: { $0 + 10_000_000 }, greeted: { _, epoch in self.greeted.withLock { $0.append(epoch) } })
         }
         threads.withLock { $0.append(thread) }
     }
@@ -99,6 +100,24 @@ private final class Pair: Sendable {
         pair.a.send("third", to: PeerID(2))
         #expect(pair.until { pair.b.counters.strangers == 1 })
         #expect(pair.got.withLock { $0.count } == 2)
+    }
+
+    @Test(arguments: [4, 5, 6] as [UInt64])
+    func `a greeting tells a later start, and only with the secret`(_ epoch: UInt64) throws {
+        let pair = try Pair(epochOfA: epoch)
+        defer { pair.end() }
+        try pair.b.setSecrets([1: one], active: 1)
+        for secret in [two, one] {
+            try pair.a.setSecrets([1: secret], active: 1)
+            pair.a.greet(PeerID(2))
+        }
+        // A datagram of the known start, with another secret's number, shows that both greetings were read.
+        var last: [UInt8] = [1, 7, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1]
+        last += [UInt8](repeating: 0, count: 40)
+        try pair.inject(last)
+        #expect(pair.until { pair.b.counters.strangers == 1 })
+        #expect(pair.greeted.withLock { $0 } == (epoch == 6 ? [6] : []))
+        #expect(pair.b.counters.forged == (epoch == 6 ? 1 : 0))
     }
 
     @Test func `forged, replayed and cut datagrams change nothing and are counted`() throws {

@@ -92,12 +92,14 @@ package struct PacketCounts: Counts {
 package struct ReplicationCounts: Counts {
     private let port: StatePortCounters
     private let replication: ReplicationCounters
+    private let streamed: (sent: UInt64, dropped: UInt64)
     private let compared: UInt64
     private let differed: UInt64
     let journal: JournalStatus?
 
     package init(_ source: any ReplicationSource) {
         (port, replication, journal) = (source.port.counters, source.replication.counters, source.journalStatus)
+        streamed = source.stream.counts
         (compared, differed, _) = source.comparisons
     }
 
@@ -116,6 +118,8 @@ package struct ReplicationCounts: Counts {
         Counter("datagrams sent", { $0.port.sent }, datagrams("sent")),
         Counter("not sent", { $0.port.unsent }, dropped("not sent")),
         Counter("datagrams received", { $0.port.received }, datagrams("received")),
+        Counter("sent over TLS as well", { $0.streamed.sent }, datagrams("sent over TLS")),
+        Counter("without room for TLS", { $0.streamed.dropped }, dropped("no room for TLS")),
         Counter("dropped by the kernel, strangers' or without room", { $0.port.refused }, dropped("by the kernel")),
         Counter("of strangers", { $0.port.strangers }, dropped("stranger")),
         Counter("forged", { $0.port.forged }, dropped("forged")),

@@ -101,6 +101,7 @@ extension ReplicationAnswer {
 package protocol ReplicationSource: Sendable {
     var replication: FlowReplication { get }
     var port: StatePort { get }
+    var stream: StateStream { get }
     /// `nil` until the journal is loaded.
     var journalStatus: JournalStatus? { get }
     /// Number of complete comparisons and of those that found differences, and their durations.

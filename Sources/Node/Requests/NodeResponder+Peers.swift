@@ -36,6 +36,8 @@ enum PeerMethod: UInt8 {
     case stateSecret = 12
     /// Whether the node has a secret for flow state: fingerprint -> 0 or 1. With an empty fingerprint, checks that the node answers.
     case hasStateSecret = 13
+    /// Datagrams of flow state that UDP may not deliver: ``StreamBatch`` -> whether the node has the active secret, 0 or 1.
+    case streamState = 80
     /// The interfaces that the host can't do without: empty -> JSON of reasons by interface.
     case vitalInterfaces = 20
     /// Give a closed interface back to the host: its name -> JSON of ``ReleaseOutcome``.
@@ -85,6 +87,9 @@ extension NodeResponder {
         case .offerState:
             flowState.take(bytes)
             return []
+        case .streamState:
+            try flowState.take(streamed: bytes, from: node)
+            return [flowState.hasActiveSecret ? 1 : 0]
         case .stateSecret:
             guard replica.state.nodes[node] != nil,
                 let secret = flowState.keys[String(decoding: bytes, as: UTF8.self)]

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import FlowState
+import Gossip
+import Store
+import Wire
+
+/// Decides the alarms about the ways to one other host: its tunnels, and the datagrams of its node.
+package struct PathAlarms {
+    package var host: String
+    package var tunnels: [TunnelReport]
+    /// `nil` if the host has no node.
+    package var stream: StateStream.Status?
+
+    /// Time for which a tunnel is down before the alarm. By then it is known whether the host's node still answers.
+    private static let downSeconds = 3.0
+    /// Time for which a node may stop without an alarm, as for a restart.
+    private static let stoppedSeconds = 5.0
+    /// Time within which probes count as arriving. A tunnel that is down has one a second.
+    private static let probeSeconds = 2.5
+    /// Time without any full-size probe before the alarm. One is sent each second.
+    private static let fullSizeSeconds = 6.0
+
+    package init(host: String, tunnels: [TunnelReport], stream: StateStream.Status?) {
+        self.host = host
+        self.tunnels = tunnels
+        self.stream = stream
+    }
+
+    /// - Parameter isRaised: whether the host has this alarm. It then lasts until the tunnels work.
+    package func tunnelAlarm(isRaised: Bool) -> Alarm? {
+        let broken = tunnels.first { tunnel in
+            let patience = tunnel.state == .down ? Self.downSeconds : Self.stoppedSeconds
+            return tunnel.state != .up && (isRaised || tunnel.seconds >= patience)
+        }
+        if let broken { return alarm(for: broken) }
+        guard let narrow = tunnels.first(where: { $0.fullSizeSilenceSeconds ?? 0 >= Self.fullSizeSeconds }) else {
+            return nil
+        }
+        return Alarm(
+            .tunnels, about: host,
+            "small tunnel packets from \(host) (\(narrow.remote)) arrive, "
+                + "but those of \(narrow.underlayMTU) bytes don't",
+            remedy: "raise the MTU of the cards and switches on the way, or lower the tunnel zone's mtu")
+    }
+
+    private func alarm(for tunnel: TunnelReport) -> Alarm {
+        let service = tunnel.encapsulation == "gre" ? "IP protocol 47 (GRE)" : "UDP \(VXLAN.port)"
+        let down = "the tunnel to \(host) (\(tunnel.remote)) is down"
+        if tunnels.contains(where: { $0.state == .up }) {
+            return Alarm(
+                .tunnels, about: host, "\(down), and another one carries all",
+                remedy: "check the cards, cables and switches between \(tunnel.local) and \(tunnel.remote)")
+        }
+        if tunnel.state == .unknown {
+            return Alarm(
+                .tunnels, about: host, "the node of \(host) has stopped, so new connections to its machines may fail",
+                remedy: "start the node of \(host)")
+        }
+        if tunnel.silenceSeconds ?? .infinity < Self.probeSeconds {
+            return Alarm(
+                .tunnels, about: host, "\(down): its packets arrive, but it gets none from here",
+                remedy: "open \(service) from \(tunnel.local) on \(host), and on the way there")
+        }
+        if stream?.isAnswering == true {
+            return Alarm(
+                .tunnels, about: host, "\(down), although its node answers",
+                remedy: "open \(service) between \(tunnel.local) and \(tunnel.remote), on both hosts and on the way")
+        }
+        return Alarm(
+            .tunnels, about: host, "\(down), and its node doesn't answer",
+            remedy: "start \(host) and its node, or mend the network between \(tunnel.local) and \(tunnel.remote)")
+    }
+
+    /// - Parameters:
+    ///   - ports: the ports for other nodes, of this node and of the host's.
+    ///   - hasSecret: whether this node has the secret that encrypts datagrams.
+    package func datagramAlarm(ports: (own: Int, other: Int), hasSecret: Bool) -> Alarm? {
+        guard let stream, let fault = stream.fault else { return nil }
+        if fault == .silent {
+            // Without a tunnel, the tunnel's alarm says it all.
+            let seconds = Double(DatagramWatch.silence) / 1e9
+            guard tunnels.contains(where: { $0.state == .up && $0.seconds >= seconds }) else { return nil }
+            return Alarm(
+                .datagrams, about: host,
+                "no connection state comes from \(host), by UDP or TCP, although its tunnel works, "
+                    + "so connections through security groups and NAT may fail",
+                remedy: "open UDP and TCP \(ports.own) here and \(ports.other) on \(host)")
+        }
+        let meanwhile =
+            stream.outcome == .refused
+            ? "so connections through security groups and NAT may fail" : "so connection state goes over TLS"
+        if !hasSecret || stream.outcome == .taken(hasSecret: false) {
+            let node = hasSecret ? host : "this node"
+            return Alarm(
+                .datagrams, about: hasSecret ? host : "",
+                "\(node) lacks the secret that encrypts datagrams, \(meanwhile)",
+                remedy:
+                    "see that the cluster has a leader and that \(node) can write to its disk: it then gets the secret")
+        }
+        if fault == .inbound {
+            return Alarm(
+                .datagrams, about: host, "no datagrams come from \(host), although TCP works, \(meanwhile)",
+                remedy: "open UDP \(ports.own) on this host, and on the way from \(host)")
+        }
+        return Alarm(
+            .datagrams, about: host, "\(host) gets no datagrams from here, although TCP works, \(meanwhile)",
+            remedy: "open UDP \(ports.other) on \(host), and on the way there")
+    }
+}

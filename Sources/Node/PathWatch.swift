@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Consensus
+import FlowState
+import Founding
+import Gossip
+import Linux
+import Store
+import Topology
+
+/// Raises and ends the alarms about tunnels and datagrams, see ``PathAlarms``.
+final class PathWatch: NodeService {
+    private let context: NodeContext
+    private let flowState: StateService
+
+    private static let interval = Duration.seconds(1)
+
+    init(_ context: NodeContext, _ flowState: StateService) {
+        self.context = context
+        self.flowState = flowState
+    }
+
+    func run() async {
+        while await Beat.next(Self.interval) { look() }
+    }
+
+    private func look() {
+        let state = context.replica.state
+        let tunnels = Dictionary(grouping: context.agent.tunnels(), by: \.host)
+        let streams = flowState.stream.statuses(now: monotonicNanoseconds())
+        let nodes = Dictionary(state.nodes.values.map { ($0.name, $0) }) { first, _ in first }
+        let raised = Set(context.alarms.all.filter { $0.kind == .tunnels }.map(\.subject))
+        let ownPort = splitAddress(context.identity.peerAddress)?.port ?? 0
+        let hasSecret = flowState.hasActiveSecret
+        var ofTunnels: [Alarm?] = []
+        var ofDatagrams: [Alarm?] = []
+        for host in Set(tunnels.keys).union(nodes.keys).sorted() where host != context.name {
+            let node = nodes[host]
+            // A host may be declared long before it joins.
+            if node == nil, state.topology.ports.bound(to: host).isEmpty { continue }
+            let alarms = PathAlarms(
+                host: host, tunnels: tunnels[host] ?? [], stream: node.flatMap { streams[PeerID($0.id.value)] })
+            ofTunnels.append(alarms.tunnelAlarm(isRaised: raised.contains(host)))
+            guard let address = node.flatMap({ splitAddress($0.peerAddress) }) else { continue }
+            ofDatagrams.append(alarms.datagramAlarm(ports: (ownPort, address.port), hasSecret: hasSecret))
+        }
+        context.alarms.set(.tunnels, ofTunnels.compactMap(\.self))
+        context.alarms.set(.datagrams, ofDatagrams.compactMap(\.self))
+    }
+}
