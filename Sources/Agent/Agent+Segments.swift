@@ -14,6 +14,12 @@ extension Agent {
         return fabric.carrying(state)
     }
 
+    /// Local ports of segments, each with all ports of its segment, the preferred one first.
+    package func localSegments() -> [PortPath: [PortPath]] { control.withLock { $0.fabric }.localSegments }
+
+    /// The VLAN tags with which a port sends its claims.
+    package func claimTags(at path: PortPath) -> [UInt16] { control.withLock { $0.fabric }.claimTags(at: path) }
+
     /// Whether a host answers on any tunnel.
     package func canReach(host: String) -> Bool { state.canReach(.host(host)) }
 

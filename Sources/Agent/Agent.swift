@@ -24,6 +24,8 @@ package final class Agent: Sendable {
     package let recorder = FlowRecorder()
     /// Notes about the machines of this host: new MACs and spoofed sources.
     package let machines: MachineNotes
+    /// Claims of other hosts' segment ports.
+    package let claims = ClaimInbox()
 
     struct Control {
         var topology = Topology()
@@ -129,8 +131,9 @@ package final class Agent: Sendable {
                     index: index, epoch: epoch, state: state, prober: prober,
                     installsStanding: index == 0 || !datapath.sharesFlows, sharesFlows: datapath.sharesFlows,
                     broadcast: { announcer.broadcast($0) },
-                    logRule: logRule, forwardQuestion: forwardQuestion, nameConnections: nameConnections, shares: shares
-                )
+                    logRule: logRule, forwardQuestion: forwardQuestion, nameConnections: nameConnections,
+                    shares: shares,
+                    claims: claims)
                 threads.append(thread)
                 return thread
             }
@@ -164,6 +167,9 @@ package final class Agent: Sendable {
 
     /// Sends frames of a bridge out of a port that is bound here.
     func deliver(_ frames: [[UInt8]], by port: Tag) { announcer.tellFirst(.deliverAll(frames, port: port)) }
+
+    /// Sends frames out of a port that is bound here, as they are and even if it stands by.
+    package func emit(_ frames: [[UInt8]], by port: Tag) { announcer.tellFirst(.emit(frames, port: port)) }
 
     /// Removes the flows of ports of this host when it stops, because other hosts take over for them. The datapath keeps their
     /// interfaces, and so keeps their frames from the host.
@@ -200,7 +206,9 @@ package final class Agent: Sendable {
     /// - Parameter beforePorts: called when the topology is compiled, before any port is opened.
     package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
         var endings: Set<Ending> = []
+        var addresses: Set<RouterAddress> = []
         let adopted = control.withLock { control in
+            let old = control.topology
             let difference = TopologyDifference(from: control.topology, to: topology)
             endings = control.fabric.endings(by: difference, to: topology, state)
             var tags = difference.tags(from: control.topology, to: topology)
@@ -230,6 +238,10 @@ package final class Agent: Sendable {
             // Only a host with ports has packets to translate.
             findTranslatingRouters(&control, difference)
             let adopted = publish(&control, changed: tags)
+            // The first topology after a start is no news to anybody.
+            if control.hasInherited, !control.numbers.isEmpty {
+                addresses = control.fabric.addressesToAnnounce(since: old, difference)
+            }
             if !control.hasInherited {
                 control.hasInherited = true
                 inherit(&control)
@@ -237,6 +249,7 @@ package final class Agent: Sendable {
             return adopted
         }
         for reply in adopted { _ = reply.take() }
+        if !addresses.isEmpty { announcer.tellFirst(.announce(addresses)) }
         // Only now: by the old topology, packets would begin the same connections again.
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }

@@ -82,6 +82,10 @@ package enum AgentLimits {
     /// Time for which a moved port's old host accepts frames from its interface. Hosts adopt a move a few milliseconds apart, and opening
     /// an interface takes about 10 ms.
     package static let lingerNanoseconds: UInt64 = 200_000_000
+    /// Addresses of routers that wait to be announced. Neighbors learn further ones when their entries expire.
+    package static let announcedAddresses = 8192
+    /// Claims of segment ports that wait for the node, which takes them twenty times a second.
+    package static let segmentClaims = 4096
     /// Generated packets may cause further ones up to this depth.
     package static let generations = 4
     /// Distinct tags of one flow. A flow with more isn't installed.

@@ -2,8 +2,10 @@
 import Datapath
 import Fabric
 import Simulation
+import Wire
 
-/// Router advertisements and multicast queries that bridges send unasked. The first packet thread of a host sends them.
+/// Frames that devices send unasked: router advertisements, multicast queries and announcements of addresses. The first packet
+/// thread of each host sends them to the host's own ports. So every port gets one copy, and hosts needn't agree on a sender.
 extension PacketThread {
     /// Updates the schedules for a new topology.
     func noteAdvertisements() {
@@ -20,5 +22,18 @@ extension PacketThread {
         for (port, frames) in due {
             for frame in frames { send(frame, leaving: port, isFromBridge: true, thread, generation: 1) }
         }
+        for address in addressSchedule.take(now: now) { announce(address, thread) }
+    }
+
+    private func announce(_ address: RouterAddress, _ thread: any DatapathThread) {
+        let cable = address.cable.flatMap { epoch.fabric.port($0) }
+        guard let port = epoch.fabric.port(address.port), let frame = epoch.fabric.announcement(of: address),
+            address.cable == nil || cable != nil
+        else { return }
+        simulateGenerated(frame, leaving: port, false, [])
+        learnFromVerdict(thread)
+        simulator.keepLocalOutputs(only: cable)
+        guard !simulator.verdict.outputs.isEmpty else { return }
+        thread.execute(decision(for: FlowKey()).packetActions, on: OwnedPacket(bytes: frame))
     }
 }

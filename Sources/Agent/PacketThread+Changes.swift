@@ -47,6 +47,10 @@ extension PacketThread {
             case .deliverAll(let frames, let port):
                 guard let index = epoch.fabric.port(port) else { continue }
                 for frame in frames { send(frame, leaving: index, isFromBridge: true, thread, generation: 1) }
+            case .emit(let frames, let port):
+                guard let number = epoch.fabric.port(port).flatMap(epoch.number(of:)) else { continue }
+                for frame in frames { thread.execute([.output(number)], on: OwnedPacket(bytes: frame)) }
+            case .announce(let addresses): counters.rateLimited &+= UInt64(addressSchedule.add(addresses, now: now))
             case .rules(let reply):
                 readStatistics(thread)
                 reply.put(
@@ -83,7 +87,7 @@ extension PacketThread {
         }
     }
 
-    package var nextWake: UInt64? { index == 0 ? prober?.due : nil }
+    package var nextWake: UInt64? { index == 0 ? min(prober?.due ?? .max, addressSchedule.next) : nil }
 
     func adopt(_ epoch: Epoch, _ changed: Set<Tag>, _ thread: any DatapathThread) {
         if epoch.fabric.lineage != self.epoch.fabric.lineage {

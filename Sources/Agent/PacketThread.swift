@@ -40,6 +40,10 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case deliver([UInt8], to: NameQuestion)
         /// Send frames of a bridge out of a port of this host.
         case deliverAll([[UInt8]], port: Tag)
+        /// Send frames out of a port of this host without simulating them.
+        case emit([[UInt8]], port: Tag)
+        /// Announce addresses of routers to the ports of this host.
+        case announce(Set<RouterAddress>)
     }
 
     /// Ingress port, tunnel key and VLAN for which a standing flow was installed.
@@ -102,6 +106,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var advertised = AdvertisementSchedule()
     /// Schedule of multicast membership queries to machines.
     var groupSchedule = GroupSchedule()
+    var addressSchedule = AddressSchedule()
+    let claims: ClaimInbox
     /// Idle flows that are still to be removed.
     var idle: [FlowID] = []
     var now: UInt64 = 0
@@ -117,7 +123,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         broadcast: @escaping @Sendable (Message) -> Void,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
-        nameConnections: SharedNameConnections = SharedNameConnections(), shares: TenantShares = TenantShares()
+        nameConnections: SharedNameConnections = SharedNameConnections(), shares: TenantShares = TenantShares(),
+        claims: ClaimInbox = ClaimInbox()
     ) {
         self.index = index
         self.epoch = epoch
@@ -131,6 +138,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.forwardQuestion = forwardQuestion
         self.nameConnections = nameConnections
         self.shares = shares
+        self.claims = claims
         simulator = Simulator(fabric: epoch.fabric, state: state)
     }
 
@@ -153,6 +161,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
                 epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
             }
             if epoch.awaited.contains(port) { epoch.machines?.noteArrival(at: epoch.fabric.path(port)) }
+            if packet.key.etherType == SegmentClaim.etherType { noteClaim(packet, at: port) }
             decide(packet, at: port, .first, thread)
         case .tunnel(let encapsulation):
             if packet.key.tunnelID == UInt64(TunnelKeys.probe) {

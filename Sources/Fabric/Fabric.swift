@@ -125,6 +125,16 @@ extension Fabric {
     @inline(__always)
     package func station(bridge: Int32, vlan: UInt16, mac: MACAddress) -> Int32 { tables.station(bridge, vlan, mac) }
 
+    /// The port of the machine or router that has a declared MAC; -1: the topology doesn't declare the MAC.
+    @inline(never) package func stationOwner(bridge: Int32, vlan: UInt16, mac: MACAddress) -> Int32 {
+        tables.stationOwner(bridge, vlan, mac)
+    }
+
+    /// Whether a router's port has an address, or answers for it as a translated one.
+    @inline(never) package func answers(for address: IPAddress, at index: Int32) -> Bool {
+        tables.owns(ports[Int(index)], address) || tables.isAnswered(address, by: index)
+    }
+
     /// The location and MAC of an address that the topology declares.
     @inline(__always)
     package func neighbor(bridge: Int32, vlan: UInt16, address: IPAddress) -> Neighbor? {

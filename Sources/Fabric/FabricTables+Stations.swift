@@ -53,6 +53,16 @@ extension FabricTables {
         return -1
     }
 
+    /// The port of the machine or router that has a declared MAC; -1: the MAC isn't declared.
+    func stationOwner(_ bridge: Int32, _ vlan: UInt16, _ mac: MACAddress) -> Int32 {
+        let hash = Self.hash(bridge, mac)
+        var place = Int(hash)
+        while let slot = stations.next(hash, vlan, &place) {
+            if ports[Int(slot.port)].device == bridge, ports[Int(slot.owner)].mac == mac { return slot.owner }
+        }
+        return -1
+    }
+
     /// The location of a declared address: the port that has it, or else a router that answers for it.
     ///
     /// Written without closures: one that captures `self` copies all tables, which are 1 KB and 50 reference counts.
@@ -175,7 +185,7 @@ extension FabricTables {
     }
 
     @inline(__always)
-    private func isAnswered(_ address: IPAddress, by owner: Int32) -> Bool {
+    func isAnswered(_ address: IPAddress, by owner: Int32) -> Bool {
         let port = ports[Int(owner)]
         return port.isRouter && answeredByRouter[port.device]?.contains(address) == true && isOnLink(address, port)
     }

@@ -67,6 +67,7 @@ package final class Node: Sendable {
         let reports = NodeReports(
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
             exporter: exporter)
+        let segments = SegmentWatch(context, flowState)
         let legs = LegService(context)
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
@@ -75,7 +76,8 @@ package final class Node: Sendable {
         server = APIServer(responder, tls: try context.certificates.apiContext())
         services = [
             follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
-            try MonitorService(context, flowState), ServiceWatch(context, flowState), SegmentWatch(context), vxlan,
+            try MonitorService(context, flowState), ServiceWatch(context, flowState, segments), segments, vxlan,
+            PathWatch(context, flowState),
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
             Housekeeping(context, flowState, server), RemovalWatch(context),
         ]

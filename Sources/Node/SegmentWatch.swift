@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import HashTreeCollections
+import Store
 import Synchronization
 import Topology
 
 /// Announces the virtual network's stations to an outside network when a port of this host starts to carry the traffic of its segment.
-/// One port of a segment carries at a time. Switches outside must learn the stations at the new port.
+/// One port of a segment carries at a time. Switches outside must learn the stations at the new port. It also steps the
+/// ``SegmentClaims``, which decide whether a port may speak for routers.
 final class SegmentWatch: NodeService {
     private let context: NodeContext
+    private let flowState: StateService
     private struct Carrying {
         /// Ports of the segment that work, as known to this host.
         var working: Set<PortPath>
@@ -20,6 +23,8 @@ final class SegmentWatch: NodeService {
     /// Ports whose stations are being announced. Announcements that are due meanwhile are skipped.
     private let announcing = Mutex<Set<PortPath>>([])
 
+    private let lostRivals = Mutex<Set<PortPath>>([])
+
     /// Check intervals with and without segments. The first is short, because switches send to the old port until they are notified.
     private static let (interval, idleInterval) = (Duration.milliseconds(50), Duration.seconds(1))
     /// Times of the announcements, counted from when the port started to carry. The switch may miss the first ones.
@@ -27,24 +32,38 @@ final class SegmentWatch: NodeService {
         .zero, .milliseconds(100), .milliseconds(300), .seconds(1), .seconds(3), .seconds(10), .seconds(30),
     ]
 
-    init(_ context: NodeContext) { self.context = context }
+    init(_ context: NodeContext, _ flowState: StateService) {
+        self.context = context
+        self.flowState = flowState
+    }
+
+    /// Ports of other hosts that show no sign of life, by tunnel or in their segment.
+    var lost: Set<PortPath> { lostRivals.withLock { $0 } }
 
     func run() async {
+        var claims = SegmentClaims(context, flowState)
         while !Task.isCancelled {
             let hasSegments = !context.agent.topology.ports.shared.isEmpty
-            if hasSegments { look() } else { carrying.withLock { $0.removeAll() } }
+            if hasSegments {
+                look(claims.step())
+            } else {
+                carrying.withLock { $0.removeAll() }
+                context.alarms.set(.segment, [])
+            }
             await Beat.next(hasSegments ? Self.interval : Self.idleInterval)
         }
     }
 
-    private func look() {
+    private func look(_ decisions: [PortPath: SegmentContest.Decision]) {
+        lostRivals.withLock { $0 = Set(decisions.values.flatMap(\.lost)) }
         let now = context.agent.carryingPorts()
         let (came, went, due) = carrying.withLock { carrying in
             let came = now.keys.filter { carrying[$0] == nil }
             let went = carrying.keys.filter { now[$0] == nil }
             for (path, working) in now {
                 // A port that works again may have carried and announced the stations meanwhile, if its host was cut off: start over.
-                if let old = carrying[path], working.isSubset(of: old.working) {
+                if let old = carrying[path], working.isSubset(of: old.working), decisions[path]?.announcesAgain != true
+                {
                     carrying[path]?.working = working
                 } else {
                     carrying[path] = Carrying(working: working, since: .now)
@@ -54,6 +73,7 @@ final class SegmentWatch: NodeService {
             var due: [PortPath] = []
             for (path, one) in carrying
             where one.announced < Self.announcements.count && .now - one.since >= Self.announcements[one.announced] {
+                guard decisions[path]?.mayAnnounce == true else { continue }
                 carrying[path]?.announced += 1
                 if announcing.withLock({ $0.insert(path).inserted }) { due.append(path) }
             }

@@ -18,6 +18,7 @@ import Wire
 final class ServiceWatch: NodeService {
     private let context: NodeContext
     private let flowState: StateService
+    private let segments: SegmentWatch
     private struct Watched {
         var reports = HealthReports()
         var readiness = SegmentReadiness()
@@ -29,7 +30,11 @@ final class ServiceWatch: NodeService {
     /// `IFF_UP` and `IFF_LOWER_UP`.
     private static let running: UInt32 = 1 | 1 << 16
 
-    init(_ context: NodeContext, _ flowState: StateService) { (self.context, self.flowState) = (context, flowState) }
+    init(_ context: NodeContext, _ flowState: StateService, _ segments: SegmentWatch) {
+        self.context = context
+        self.flowState = flowState
+        self.segments = segments
+    }
 
     func handle(_ event: NodeEvent) { if case .linksChanged = event { look() } }
 
@@ -114,8 +119,10 @@ final class ServiceWatch: NodeService {
         else {
             return
         }
+        // A port whose claims arrive isn't lost: its host may serve others than this one.
+        let lost = segments.lost
         for path in context.agent.carryingPorts().keys {
-            for other in topology.members(ofSegmentAt: path) {
+            for other in topology.members(ofSegmentAt: path) where lost.contains(other.path) {
                 guard case .exterior(let host, _) = other.attachment, host != context.agent.host,
                     !context.agent.canReach(host: host)
                 else { continue }

@@ -37,6 +37,8 @@ extension Simulator {
             return emit(.remote(HostIndex(port.host), key: port.tunnelKey | TunnelKeys.sentOn))
         }
         guard port.attachment == .local else { return drop(.notHere, at: index) }
+        // A host without a tunnel to the active port sends here. Its frames would draw traffic to a port that accepts none.
+        guard carries(index, port) else { return drop(.standby, at: index) }
         if isTracing { note("out", Int(index), "here") }
         emit(.local(PortIndex(index)))
     }

@@ -105,7 +105,7 @@ extension Simulator {
         depend(on: port.tag)
         // A. Admission
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
-        guard carries(index, port) else { return drop(.standby, at: index) }
+        if port.isInSegment, !maySend(by: index, port) { return drop(.standby, at: index) }
         if port.isServicePort, !isForService(index, port) {
             return drop(.serviceUnknown, at: index)
         }

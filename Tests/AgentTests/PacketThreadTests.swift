@@ -194,6 +194,73 @@ import Wire
         #expect(scene.datapath.installed[flow] == nil)
     }
 
+    /// Ages are seconds since a flow's last packet; `nil`: it carried none. UDP lasts 30 s, and 180 s with an answer.
+    @Test(
+        arguments: [
+            (1, nil, true), (40, nil, false), (nil, nil, false), (40, 40, true), (200, 1, true), (200, 190, false),
+        ] as [(UInt64?, UInt64?, Bool)])
+    func `a flow of an earlier run brings its connection back only within the lifetime`(
+        _ question: UInt64?, _ answer: UInt64?, _ isBack: Bool
+    ) throws {
+        let one = (mac: MACAddress(bits: 0x0e00_0000_0101), address: address("10.0.1.11"))
+        let two = (mac: MACAddress(bits: 0x0e00_0000_0102), address: address("10.0.1.12"))
+        let reply = Frame.udp(
+            etherSource: two.mac, etherDestination: one.mac, source: two.address, destination: one.address,
+            sourcePort: 53, destinationPort: 801, data: [])
+        let before = try filtered()
+        before.send(
+            Frame.udp(
+                etherSource: one.mac, etherDestination: two.mac, source: one.address, destination: two.address,
+                sourcePort: 801, destinationPort: 53, data: []), port: 1)
+        before.send(reply, port: 2)
+        let after = try filtered()
+        after.advance(1000 * 1_000_000_000)
+        let inherited = before.datapath.installed.values.map { flow in
+            var statistics = FlowStatistics()
+            let age = flow.key.sourcePort == 801 ? question : answer
+            statistics.usedNanoseconds = age.map { after.thread.clock() - $0 * 1_000_000_000 } ?? 0
+            return InheritedFlow(id: flow.id, key: flow.key, statistics: statistics)
+        }
+        try #require(inherited.count == 2)
+        after.thread.post(.inherit(inherited))
+        after.wake()
+        after.send(reply, port: 2)
+        #expect(after.datapath.sent.last?.actions.isEmpty == !isBack)
+    }
+
+    @Test func `a new MAC of a router is announced three times, to ports of this host alone`() throws {
+        let old = try draw(Self.drawing(hosts: ", h2: { address: 192.0.2.2 }"))
+        var new = old
+        let far = try #require(PortPath("t/b/far"))
+        new.ports[far] = Port(path: far, kind: .bridge)
+        new.ports[far]?.attachment = .exterior(host: "h2", interface: "far")
+        new.ports[far]?.tunnelKey = 0x7777
+        new.ports[try #require(PortPath("t/gw/b"))]?.mac = stranger
+        let scene = Scene(new)
+        let difference = TopologyDifference(from: old, to: new)
+        scene.thread.post(.announce(scene.thread.epoch.fabric.addressesToAnnounce(since: old, difference)))
+        var counts: [Int] = []
+        for _ in 0..<6 {
+            scene.wake()
+            counts.append(scene.requests(for: IPv4Address(bits: 0x0a00_0201)))
+            scene.advance(1_100_000_000)
+        }
+        #expect(counts == [1, 2, 2, 3, 3, 3])
+        #expect(scene.datapath.sent.allSatisfy { $0.actions == [.output(PortNumber(2))] })
+    }
+
+    @Test func `announcements of many addresses are paced and bounded`() throws {
+        let port = try #require(PortPath("t/gw/b"))
+        let all = (0..<AgentLimits.announcedAddresses + 5).map {
+            RouterAddress(IPAddress(IPv4Address(bits: UInt32($0))), at: port)
+        }
+        var schedule = AddressSchedule()
+        #expect(schedule.add(Set(all), now: 1) == 5)
+        #expect(schedule.take(now: 1).count == 8)
+        #expect(schedule.take(now: 2).isEmpty)
+        #expect(schedule.take(now: schedule.next).count == 8)
+    }
+
     @Test func `flows of an earlier run that need a neighbor stay until it is known again`() throws {
         let before = Scene(try draw(Self.drawing()))
         before.send(answer(0x0a00_0263, stranger), port: 2)

@@ -87,6 +87,8 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
     case 6:
         _ = try? GossipFrame.decode(Array(bytes))
         _ = try? BFDPacket(reading: Array(bytes))
+        _ = try? StreamBatch(reading: Array(bytes))
+        _ = try? SegmentClaim(reading: Array(bytes))
         var news: Set<Wire.Tag> = []
         try? StateTable().merge(Array(bytes), now: 1, &news)
     default:

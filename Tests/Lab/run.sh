@@ -86,6 +86,9 @@ quiet_labs() {
     quiet script "copies for analyzers" mirrors.sh
     quiet script "records of flows" records.sh
     quiet script "an address that two machines stand for" failover.sh
+    quiet script "hosts of a segment that lose each other" standby.sh DEPTH="$depth"
+    quiet script "ports that firewalls close between hosts" closed.sh DEPTH="$depth"
+    quiet script "addresses of routers that get another MAC" announce.sh
     quiet script "hosts in two parts that meet again" partition.sh
     quiet script "uplinks of hosts with machines of their own, both families" near.sh
     wait

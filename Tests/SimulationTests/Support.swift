@@ -147,8 +147,13 @@ final class TableState: FlowStateView {
     private let members = Mutex<[Tag: UInt64]>([:])
     /// Members that checks found ill, by identity.
     let ill = Mutex<Set<UInt64>>([])
+    /// Ports of segments that yield.
+    let yielding = Mutex<Set<Tag>>([])
     func health(of member: UInt64, pool: Tag) -> MemberHealth? {
-        ill.withLock { $0.contains(member) ? MemberHealth(isUp: false, .refused, since: 1) : nil }
+        if member == Tag.yieldMember, yielding.withLock({ $0.contains(pool) }) {
+            return MemberHealth(isUp: false, .unreachable, since: 1)
+        }
+        return ill.withLock { $0.contains(member) ? MemberHealth(isUp: false, .refused, since: 1) : nil }
     }
     func turn(of pool: Tag) -> UInt64 { turns.withLock { $0[pool] ?? 0 } }
     func member(of client: IPAddress, pool: Tag) -> UInt64? {
