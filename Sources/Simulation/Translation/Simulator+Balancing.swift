@@ -20,7 +20,14 @@ extension Simulator {
         _ index: Int32, _ place: FilterContext, _ packet: borrowing SimulatedPacket, fallback: TranslationMatch? = nil
     ) -> Bool {
         let pool = fabric.tables.policy.pool(index, key.ipDestination.family)
-        guard let pool, let (member, why) = choose(pool, place) else {
+        var chosen: (MemberRecord, String)?
+        if let pool { chosen = choose(pool, place) }
+        if chosen == nil, fallback == nil, let pool {
+            // A host whose node is down may still forward, or be back before the client gives up.
+            translating.acceptsLostHosts = true
+            chosen = choose(pool, place)
+        }
+        guard let pool, let (member, why) = chosen else {
             if let pool, let fallback {
                 translating.match = fallback
                 // The first member that recovers gets the next packets.
@@ -57,22 +64,22 @@ extension Simulator {
     private mutating func choose(_ pool: PoolView, _ place: FilterContext) -> (MemberRecord, String)? {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.persistence > 0, let known = state.member(of: key.ipSource, pool: own),
-            let member = pool.member(known), member.state != .down, isHealthy(member, pool, own)
+            let member = pool.member(known), member.state != .down, isHealthy(member, pool, own, place)
         {
             return (member, "like the client's last connection")
         }
         guard pool.acceptingCount > 0 else { return nil }
         let (first, why, hash) = propose(pool, own, place)
-        if isHealthy(first, pool, own) { return (first, why) }
+        if isHealthy(first, pool, own, place) { return (first, why) }
         // The member is down: draw again, so that the others share its load by weight.
         for attempt in 1...Self.draws {
             let other = draw(pool, mix(hash, 0xd12a_0000_0000_0025 &+ UInt64(attempt)))
-            if isHealthy(other, pool, own) { return (other, "instead of \(name(first)), which is down") }
+            if isHealthy(other, pool, own, place) { return (other, "instead of \(name(first)), which is down") }
         }
         let start = Int(hash % UInt64(pool.acceptingCount))
         for step in 0..<pool.acceptingCount {
             let other = pool.members[Int(pool.accepting[(start + step) % pool.acceptingCount])]
-            if isHealthy(other, pool, own) { return (other, "the next member that isn't down") }
+            if isHealthy(other, pool, own, place) { return (other, "the next member that isn't down") }
         }
         return nil
     }
@@ -80,8 +87,10 @@ extension Simulator {
     /// Number of further draws before all members are tried in order.
     private static let draws = 8
 
-    mutating func isHealthy(_ member: MemberRecord, _ pool: PoolView, _ own: Tag) -> Bool {
-        !pool.isMonitored || state.health(of: member.identity, pool: own)?.isUp ?? true
+    /// Whether a member has passed its checks, and its host answers.
+    mutating func isHealthy(_ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext) -> Bool {
+        if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
+        return translating.acceptsLostHosts || !isOnLostHost(member, from: place.inPort)
     }
 
     private func name(_ member: MemberRecord) -> String {
@@ -125,10 +134,10 @@ extension Simulator {
         let start = Int(truncatingIfNeeded: hash >> 33)
         // Members are sorted by identity, which is a hash: neighbors in this order have nothing in common.
         var best = pool.members[Int(pool.accepting[start % pool.acceptingCount])]
-        var (fewest, isBestHealthy) = (load(of: best, place), isHealthy(best, pool, own))
+        var (fewest, isBestHealthy) = (load(of: best, place), isHealthy(best, pool, own, place))
         for step in 1..<max(2, min(Self.compared, pool.acceptingCount)) {
             let member = pool.members[Int(pool.accepting[(start + step) % pool.acceptingCount])]
-            guard isHealthy(member, pool, own) else { continue }
+            guard isHealthy(member, pool, own, place) else { continue }
             let count = load(of: member, place)
             if !isBestHealthy || count * Int(best.weight) < fewest * Int(member.weight) {
                 (best, fewest, isBestHealthy) = (member, count, true)

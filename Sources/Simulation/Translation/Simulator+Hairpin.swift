@@ -150,7 +150,7 @@ extension Simulator {
     }
 
     /// Port of a bridge behind which a router's neighbor is; -1: unknown.
-    private mutating func whereabouts(_ address: IPAddress, _ own: InPlace<PortRecord>, _ near: InPlace<PortRecord>)
+    mutating func whereabouts(_ address: IPAddress, _ own: InPlace<PortRecord>, _ near: InPlace<PortRecord>)
         -> Int32
     {
         var mac: MACAddress?

@@ -88,7 +88,7 @@ extension Simulator {
     private mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.isMonitored { depend(on: .health(of: member.identity, pool: own)) }
-        let isServing = member.state != .down && isHealthy(member, pool, own)
+        let isServing = member.state != .down && isHealthy(member, pool, own, place)
         // The next packet may open a new association.
         if !isServing, key.ipProtocol == IPProtocol.sctp { verdict.isCacheable = false }
         return isServing

@@ -24,6 +24,8 @@ struct TranslationProgress {
     var isStatic = false
     /// Pool member chosen for a new connection.
     var balance: BalanceChoice?
+    /// Whether members on hosts that don't answer may be chosen, because there is no other.
+    var acceptsLostHosts = false
     /// Source that an ICMP error leaves with, and the tuple that it quotes.
     var errorSource: IPAddress?
     var errorQuote: ConnectionTuple?

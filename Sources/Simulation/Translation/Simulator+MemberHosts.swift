@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// The hosts of pool members. Hosts learn within a fraction of a second that another one is lost, health checks take
+/// seconds, and not every pool has them.
+extension Simulator {
+    /// Maximum number of routers between a virtual address and a member whose host is looked for.
+    private static let routersToMember = 4
+
+    /// Whether a member is behind a port of a host that doesn't answer.
+    ///
+    /// - Parameter port: a port of the router that has the virtual address.
+    mutating func isOnLostHost(_ member: MemberRecord, from port: Int32) -> Bool {
+        let index = exit(to: member.address, from: port)
+        guard index >= 0 else { return false }
+        let exit = portRecords[Int(index)]
+        guard exit.attachment == .remote, exit.host >= 0 else { return false }
+        let host = fabric.hosts[Int(exit.host)].tag
+        depend(on: .path(host: host))
+        return !state.canReach(host)
+    }
+
+    /// The only bound port by which a router's packets to an address leave; -1: it isn't known, or there are several.
+    mutating func exit(to address: IPAddress, from port: Int32) -> Int32 {
+        var entry = port
+        for _ in 0..<Self.routersToMember {
+            let router = routerRecords[Int(portRecords[Int(entry)].device)]
+            let match = fabric.routing.lookup(address, root: address.family == .ipv6 ? router.root6 : router.root4)
+            let routes = fabric.routing.indices(of: match)
+            guard routes.count == 1 else { return -1 }
+            let route = fabric.routing.routes[routes.lowerBound]
+            guard route.action == .forward, route.port >= 0 else { return -1 }
+            let isDirect = route.gateway.isUnspecified
+            let index = owner(of: isDirect ? address : route.gateway, behind: route.port)
+            guard index >= 0 else { return -1 }
+            let owner = portRecords[Int(index)]
+            // Learned routes may lead around a gateway, and another port of a segment takes over.
+            if owner.attachment != .peer { return isDirect && !owner.isInSegment ? index : -1 }
+            guard owner.isRouter else { return -1 }
+            entry = index
+        }
+        return -1
+    }
+
+    /// The port that has a neighbor of a router's port, or that it was learned at; -1: unknown.
+    private mutating func owner(of address: IPAddress, behind index: Int32) -> Int32 {
+        let own = portRecords[Int(index)]
+        guard own.attachment == .peer else { return index }
+        let near = portRecords[Int(own.peer)]
+        if near.isRouter { return own.peer }
+        return fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address)?.owner
+            ?? whereabouts(address, own, near)
+    }
+}
+
+extension Fabric {
+    /// The host of a pool member's port, as a router reaches it; `nil` if no single host is known.
+    package func host(ofMember address: IPAddress, behind router: DevicePath, _ state: any FlowStateView) -> String? {
+        guard let any = topology.ports.ports(of: router).first(where: \.isEnabled), let start = port(any.path) else {
+            return nil
+        }
+        var simulator = Simulator(fabric: self, state: state)
+        let index = simulator.exit(to: address, from: start.value)
+        guard index >= 0, case .exterior(let host, _)? = topology.ports[portPaths[Int(index)]]?.attachment else {
+            return nil
+        }
+        return host
+    }
+}
