@@ -19,6 +19,7 @@ struct MemberCommand: ReportingCommand {
             CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while \
             CONFIGURED is up and HEALTH isn't down.
 
+              selvage member
               selvage member shop/www
               selvage member shop/www 10.0.1.12:8080 --state drain --wait
               selvage member shop/www 10.0.1.14:8080 --add --weight 2
@@ -29,7 +30,7 @@ struct MemberCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The pool, as tenant/pool.") var pool: String
+    @Argument(help: "The pool, as tenant/pool. Omit to show all pools.") var pool: String?
     @Argument(
         help:
             "The member: its address, with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
@@ -39,6 +40,7 @@ struct MemberCommand: ReportingCommand {
     @Option(help: "Its share, 0 to \(PoolMember.largestWeight).") var weight: Int?
     @Flag(help: "Add the member to the pool.") var add = false
     @Flag(help: "Remove the member from the pool.") var remove = false
+    @Flag(help: "Show the node's local state: works without a quorum.") var stale = false
 
     func validate() throws {
         if add, remove { throw ValidationError("--add and --remove exclude each other") }
@@ -47,34 +49,60 @@ struct MemberCommand: ReportingCommand {
         if address != nil, !isChange {
             throw ValidationError("there is nothing to set: pass --state, --weight, --add or --remove")
         }
+        if stale, isChange { throw ValidationError("--stale only shows members: a change needs a quorum") }
         if remove, state != nil || weight != nil {
             throw ValidationError("a member that is taken out has no state and no weight")
         }
     }
 
     func perform() async throws {
-        guard let address else { return try await show() }
-        try await change(address)
+        guard let pool else { return try await showAll() }
+        guard let address else { return try await show(pool) }
+        try await change(address, of: pool)
     }
 
-    private func show() async throws {
+    /// A pool in the list of all.
+    private struct PoolMembers: Encodable {
+        var pool: String
+        var members: [MemberAnswer]
+    }
+
+    private static let columns = ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"]
+
+    private var query: [(String, String)] { stale ? [("stale", "true")] : [] }
+
+    private func members(of pool: String) async throws -> [MemberAnswer] {
         let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
-        let members: [MemberAnswer] = try await client.value("GET", path)
+        return try await client.value("GET", path, query: query)
+    }
+
+    private func show(_ pool: String) async throws {
+        let members = try await members(of: pool)
         try output.show(members) {
-            output.table(
-                ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"],
-                members.flatMap { one in
-                    let known = [
-                        Self.name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up",
-                    ]
-                    if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
-                    return one.views.map {
-                        known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"]
-                    }
-                }, none: "no members")
+            output.table(Self.columns, members.flatMap(Self.rows), none: "no members")
             // Scripts read lines of members.
             if isatty(STDOUT_FILENO) == 1 { print("\n\(Self.summary(members))") }
         }
+    }
+
+    private func showAll() async throws {
+        var pools: [PoolMembers] = []
+        for name in try await Objects.list(client, Pool.kind, query).compactMap({ $0["name"]?.text }) {
+            pools.append(PoolMembers(pool: name, members: try await members(of: name)))
+        }
+        try output.show(pools) {
+            let rows = pools.flatMap { one in
+                let rows = one.members.flatMap(Self.rows)
+                return (rows.isEmpty ? [["", "", "", "", "", "no members", "", ""]] : rows).map { [one.pool] + $0 }
+            }
+            output.table(["POOL"] + Self.columns, rows, none: "no pools")
+        }
+    }
+
+    private static func rows(_ one: MemberAnswer) -> [[String]] {
+        let known = [name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up"]
+        if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
+        return one.views.map { known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"] }
     }
 
     /// Summarizes how many members accept new clients.
@@ -86,7 +114,7 @@ struct MemberCommand: ReportingCommand {
         return "New connections go to \(serving) of \(members.count) members."
     }
 
-    private func change(_ member: String) async throws {
+    private func change(_ member: String, of pool: String) async throws {
         let (address, port) = try parse(member)
         let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
         var resource: Value = try await client.value("GET", path)
