@@ -37,6 +37,7 @@ struct BGPCommand: AsyncParsableCommand {
                         "  announces "
                             + (uplink.announced.isEmpty ? "nothing" : uplink.announced.joined(separator: ", ")))
                 }
+                if let withheld = uplink.withheld { print("  why: \(withheld)") }
                 if let problem = uplink.problem { print("  problem: \(problem)") }
                 if uplink.peers.isEmpty { continue }
                 output.table(

@@ -50,6 +50,9 @@ package final class UplinkDaemon: Sendable {
         thread.order { ($0.hasCarrier, $0.mtu) = (hasCarrier, mtu ?? $0.mtu) }
     }
 
+    /// Whether the uplink's interface has a carrier.
+    package var hasCarrier: Bool { thread.orders.hasCarrier }
+
     /// Ends the daemon and waits for that.
     package func close() { thread.close() }
 

@@ -15,6 +15,8 @@ package struct UplinkPlan: Sendable, Equatable {
     package var uplink: Uplink
     /// Address families with a single peer and no other route to the outside.
     package var singlePeerFamilies: Set<AddressFamily>
+    /// Whether the plan was made by ``lastResort(behind:)``.
+    package internal(set) var isLastResort = false
 
     /// Derives the plan of a port on this host; `nil` if it has no daemon.
     package init?(_ port: Port, _ topology: Topology) {

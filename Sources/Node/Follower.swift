@@ -20,6 +20,8 @@ final class Follower: NodeService {
         var next: UInt64 = 0
     }
     private let progress = Mutex(Progress())
+    /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
+    private let standingIn = Mutex<[DevicePath: String]>([:])
     /// Whether a task is scheduled that calls ``endLingering()``. Only jobs of `thread` use it.
     private nonisolated(unsafe) var hasLingering = false
 
@@ -43,12 +45,16 @@ final class Follower: NodeService {
 
     /// Schedules the newest topology to be applied.
     func handle(_ event: NodeEvent) {
-        guard case .topologyChanged = event else { return }
+        switch event {
+        case .topologyChanged: break
+        case .standingIn(let lost): standingIn.withLock { $0 = lost }
+        default: return
+        }
         updates.request { [self] in
             progress.withLock { !$0.waiters.isEmpty }
         } _: { [self] in
             let topology = replica.state.topology
-            agent.apply(topology)
+            agent.apply(topology.withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision
                 let ready = progress.waiters.filter { $0.revision <= topology.revision }

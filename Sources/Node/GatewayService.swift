@@ -8,6 +8,7 @@ import FlowState
 import Founding
 import Gateway
 import Gossip
+import HashTreeCollections
 import Linux
 import Netlink
 import Store
@@ -15,12 +16,13 @@ import Synchronization
 import Topology
 import Wire
 
-/// Runs a routing daemon for each uplink that the topology binds to this host, and replicates learned routes to all hosts. Uplinks
-/// announce networks only while this host is connected to the others, see ``AnnouncementPolicy``.
+/// Runs a routing daemon for each uplink that the topology binds to this host, and replicates learned routes to all
+/// hosts. ``AnnouncementPolicy`` decides when an uplink steps back for others.
 final class GatewayService: NodeService {
     private let context: NodeContext
     private let flowState: StateService
     private let vxlan: VXLANService
+    private let peers: PeerWatch
     private let worker: SerialThread
     private let updates: PacedJob
     /// Queries the daemons' status, which may block.
@@ -28,7 +30,13 @@ final class GatewayService: NodeService {
     private struct Running {
         var daemons: [PortPath: UplinkDaemon] = [:]
         var problems: [PortPath: String] = [:]
-        var policy = AnnouncementPolicy()
+        var policies: [PortPath: AnnouncementPolicy] = [:]
+        var omissions = Omissions()
+        /// See ``UplinkVoice/explanation``.
+        var explanations: [PortPath: String] = [:]
+        /// Uplinks without an established session, and when the daemons were asked. `nil` before the first time.
+        var sessionless: (uplinks: Set<PortPath>, since: ContinuousClock.Instant)?
+        var isAskingSessions = false
         var hasStopped = false
         /// Uplinks of this host without a daemon: their interface is missing, or they are disabled.
         var idle: Set<PortPath> = []
@@ -38,11 +46,20 @@ final class GatewayService: NodeService {
     private static let (interval, pauseWithoutDaemons) = (Duration.milliseconds(50), Duration.seconds(1))
     /// Interval at which leftover routes of idle uplinks are withdrawn.
     private static let idleInterval = Duration.seconds(5)
+    /// Interval at which members of pools and interfaces of machines are looked at.
+    private static let omissionsInterval = Duration.milliseconds(500)
+    /// Time for which the known state of sessions counts.
+    private static let sessionsLifetime = Duration.seconds(5)
     /// Route changes that are replicated in one step, at most.
     private static let routesAtOnce = 256
 
-    init(_ context: NodeContext, _ flowState: StateService, _ vxlan: VXLANService) throws {
-        (self.context, self.flowState, self.vxlan) = (context, flowState, vxlan)
+    init(_ context: NodeContext, _ flowState: StateService, _ vxlan: VXLANService, _ peers: PeerWatch)
+        throws
+    {
+        self.context = context
+        self.flowState = flowState
+        self.vxlan = vxlan
+        self.peers = peers
         worker = try SerialThread("sel-gateway")
         updates = try PacedJob(on: worker)
         asker = try SerialThread("sel-uplinks")
@@ -56,6 +73,7 @@ final class GatewayService: NodeService {
         switch event {
         case .topologyChanged: follow()
         case .linksChanged: look()
+        case .peerViewChanged: if assess() { follow() }
         default: break
         }
     }
@@ -92,7 +110,7 @@ final class GatewayService: NodeService {
                 continue
             }
             if interfaceExists(interface), let plan = UplinkPlan(port, topology) {
-                wanted[path] = plan
+                wanted[path] = lastResort(plan, topology) ?? plan
             } else {
                 idle.insert(path)
             }
@@ -114,6 +132,8 @@ final class GatewayService: NodeService {
         for (path, plan) in wanted {
             if let daemon = running.withLock({ $0.daemons[path] }) { daemon.set(plan) } else { start(plan) }
         }
+        // New uplinks have no decision yet. A changed decision may need another plan.
+        if assess() { follow() }
         announce(topology)
         let problem = running.withLock { $0.problems }.min { $0.key < $1.key }
         context.alarms.set(
@@ -194,10 +214,10 @@ final class GatewayService: NodeService {
 
     // MARK: - Announcing
 
-    /// Checks whether this host may announce routes, and updates the daemons when that changes.
+    /// Checks what this host may announce, and updates the daemons when that changes.
     func run() async {
-        var last: [PortPath: Bool] = [:]
         var looked = ContinuousClock.now
+        var surveyed = ContinuousClock.now
         while !Task.isCancelled {
             let isIdle = running.withLock { $0.daemons.isEmpty }
             await Beat.next(isIdle ? Self.pauseWithoutDaemons : Self.interval)
@@ -207,44 +227,124 @@ final class GatewayService: NodeService {
                 worker.add { [self] in for path in running.withLock({ $0.idle }) { withdrawRoutes(of: path) } }
             }
             if running.withLock({ $0.daemons.isEmpty }) { continue }
-            let fit = assess()
-            if fit != last { follow() }
-            last = fit
+            if assess() { follow() }
+            if ContinuousClock.now - surveyed > Self.omissionsInterval, worker.backlog == 0 {
+                surveyed = .now
+                worker.add { [self] in
+                    if omissions(context.replica.state.topology) != running.withLock({ $0.omissions }) { follow() }
+                }
+            }
         }
     }
 
-    /// Checks how this host is connected. Returns for each uplink whether it announces. A host without tunnels counts as connected: it is
-    /// the only one.
-    private func assess() -> [PortPath: Bool] {
-        let now = monotonicNanoseconds()
-        let tunnels = context.agent.tunnels()
-        let isIsolated = !tunnels.isEmpty && !tunnels.contains { $0.state == .up }
-        let isLeaderless = context.replica.agreement.leader == nil
+    /// Has the policies decide anew. Returns whether a decision changed.
+    private func assess() -> Bool {
         let topology = context.replica.state.topology
         return running.withLock { running in
-            running.policy.update(isIsolated: isIsolated, isLeaderless: isLeaderless, now: now)
-            return Dictionary(
-                uniqueKeysWithValues: running.daemons.keys.map { path in
-                    let speaker = topology.routers[path.device]?.bgp
-                    return (path, speaker.map { running.policy.announces($0, now: now) } ?? false)
-                })
+            // Read both under the lock, so that a policy never gets an older view after a newer one.
+            let view = peers.view
+            let now = monotonicNanoseconds()
+            let before = running.policies
+            running.policies = [:]
+            for path in running.daemons.keys {
+                guard let speaker = topology.routers[path.device]?.bgp else { continue }
+                var policy = before[path] ?? AnnouncementPolicy()
+                policy.update(
+                    view, rivals: AnnouncementPolicy.rivals(of: path, in: topology), speaker, now: now)
+                running.policies[path] = policy
+            }
+            return running.policies.contains { path, policy in
+                policy.stance != before[path]?.stance || policy.isStale != before[path]?.isStale
+            }
         }
+    }
+
+    /// The plan of an uplink that is or will be a last resort; `nil` for other uplinks.
+    private func lastResort(_ plan: UplinkPlan, _ topology: Topology) -> UplinkPlan? {
+        guard let reason = running.withLock({ $0.policies[plan.path]?.stance.reason }), !reason.isConfirmed else {
+            return nil
+        }
+        let uplinks = topology.uplinks(of: plan.path.device)
+        return plan.lastResort(behind: reason.rivals.flatMap { uplinks[$0] ?? [] }.compactMap(\.uplink))
+    }
+
+    private func omissions(_ topology: Topology) -> Omissions {
+        var omissions = Omissions()
+        let routers = Set(running.withLock { $0.daemons.keys.map(\.device) })
+        let announcements = routers.flatMap { topology.routers[$0]?.bgp?.announced ?? [] }
+        guard announcements.contains(where: { $0.form != .whole }) else { return omissions }
+        let agent = context.agent
+        omissions.unbound = agent.unboundPorts
+        // Other hosts may still forward without their nodes, and nobody else would announce their machines.
+        omissions.apart = peers.view.apart.intersection(routers.flatMap { topology.uplinks(of: $0).keys })
+        for router in topology.routers.values where !router.translation.virtual.isEmpty {
+            let addresses = topology.unservedAddresses(of: router) { [lost = omissions.apart] pool, member in
+                agent.works(member, in: pool, behind: router.path, lost: lost)
+            }
+            if !addresses.isEmpty { omissions.unserved[router.path] = addresses }
+        }
+        return omissions
     }
 
     private func announce(_ topology: Topology) {
-        let (daemons, policy) = running.withLock { ($0.daemons, $0.policy) }
-        let now = monotonicNanoseconds()
-        var announced: [DevicePath: Set<Prefix>] = [:]
-        for (path, daemon) in daemons {
-            guard let router = topology.routers[path.device], let speaker = router.bgp,
-                policy.announces(speaker, now: now)
-            else {
-                daemon.announce([])
-                continue
+        let (daemons, policies) = running.withLock { ($0.daemons, $0.policies) }
+        let omissions = omissions(topology)
+        var voices: [PortPath: UplinkVoice] = [:]
+        for (path, uplinks) in Dictionary(grouping: daemons.values, by: \.plan.path.device) {
+            guard let router = topology.routers[path] else { continue }
+            let all = topology.announced(by: router, on: context.name)
+            let rest =
+                omissions == Omissions() ? all : topology.announced(by: router, on: context.name, omitting: omissions)
+            for daemon in uplinks {
+                let plan = daemon.plan
+                let voice = UplinkVoice(
+                    plan, policies[plan.path] ?? AnnouncementPolicy(),
+                    own: topology.floating(behind: router, on: context.name, except: omissions.unbound),
+                    announced: { $0 ? rest : all })
+                daemon.announce(voice.prefixes)
+                voices[plan.path] = voice
             }
-            let all = announced[router.path] ?? topology.announced(by: router, on: context.name)
-            announced[router.path] = all
-            daemon.announce(all)
+        }
+        let before = running.withLock { running in
+            running.omissions = omissions
+            defer { running.explanations = voices.compactMapValues(\.explanation) }
+            return running.explanations
+        }
+        context.alarms.set(.withdrawn, voices.values.compactMap(\.alarm))
+        for (path, voice) in voices where voice.alarm == nil && policies[path]?.stance != .starting {
+            if let text = voice.explanation, text != before[path] { context.say("uplink \(path): \(text)") }
+        }
+    }
+
+    /// The answer to a node that considers stepping back for this host. It never waits for a daemon: sessions count as
+    /// established until the daemons have answered, and the node asks again soon.
+    func standing(for node: NodeID) -> Standing {
+        let name = context.replica.withState { $0.nodes[node]?.name }
+        let uplinks = running.withLock { running in
+            if !running.isAskingSessions, !running.daemons.isEmpty {
+                running.isAskingSessions = true
+                asker.add { [self] in askSessions() }
+            }
+            let known = running.sessionless.flatMap { .now - $0.since < Self.sessionsLifetime ? $0.uplinks : nil }
+            return running.daemons.filter { path, daemon in
+                running.policies[path]?.stance == .announcing && daemon.hasCarrier && known?.contains(path) != true
+            }
+        }
+        return Standing(
+            hasLeader: context.replica.agreement.leader != nil,
+            hasTunnel: context.agent.tunnels().contains { $0.state == .up && $0.host != name },
+            uplinks: Set(uplinks.keys.map(\.description)))
+    }
+
+    private func askSessions() {
+        let sessionless = running.withLock { $0.daemons }.filter { _, daemon in
+            let status = daemon.status()
+            // The sessions of a snippet aren't known.
+            return !status.isRunning || !status.peers.isEmpty && !status.peers.contains { $0.state == "established" }
+        }
+        running.withLock { running in
+            running.sessionless = (Set(sessionless.keys), .now)
+            running.isAskingSessions = false
         }
     }
 
@@ -257,6 +357,7 @@ final class GatewayService: NodeService {
                 let (daemons, problems) = running.withLock { ($0.daemons, $0.problems) }
                 var all: [String: DaemonStatus] = [:]
                 for (path, daemon) in daemons { all[path.description] = daemon.status() }
+                for (path, text) in running.withLock({ $0.explanations }) { all[path.description]?.withheld = text }
                 for (path, problem) in problems { all[path.description] = DaemonStatus(failure: problem) }
                 all[UplinkAnswer.evpn] = vxlan.evpn()
                 all[UplinkAnswer.underlay] = context.underlay?.status()

@@ -17,10 +17,11 @@ import Wire
 ///
 /// Checks enter the virtual network by a router port named `selvage-monitor`, which manifests don't contain. The leader creates one for
 /// each router that balances a monitored pool. It selects a host that answers, and another one if that host fails. Each node runs the
-/// checks of the monitor ports that it hosts.
+/// checks of the monitor ports that it hosts, and stands in for ports that it can't reach (``CheckScope``).
 final class MonitorService: NodeService {
     private let context: NodeContext
     private let flowState: StateService
+    private let peers: PeerWatch
     private let worker: SerialThread
     private let updates: PacedJob
     private struct Running {
@@ -29,8 +30,10 @@ final class MonitorService: NodeService {
         /// Routers whose monitor failed.
         var problems: [DevicePath: Retry] = [:]
         var budgets: [String: CheckBudget] = [:]
-        /// Whether monitors wait for a leader before they start.
-        var isWaiting = false
+        var scopes: [DevicePath: CheckScope] = [:]
+        /// The lost host by router, for monitor ports that this host stands in for.
+        var standingIn: [DevicePath: String] = [:]
+        var hasStopped = false
     }
     private let running = Mutex(Running())
     /// Silence of a router after which its monitor is closed and opened again, nanoseconds.
@@ -39,9 +42,13 @@ final class MonitorService: NodeService {
     private static let longestPause = Duration.seconds(30)
     /// Interval at which the leader checks whether the hosts of monitor ports answer.
     private static let (interval, pauseWithoutPools) = (Duration.milliseconds(200), Duration.seconds(1))
+    /// Interval at which virtual addresses are checked for members.
+    private static let surveyInterval = Duration.seconds(1)
 
-    init(_ context: NodeContext, _ flowState: StateService) throws {
-        (self.context, self.flowState) = (context, flowState)
+    init(_ context: NodeContext, _ flowState: StateService, _ peers: PeerWatch) throws {
+        self.context = context
+        self.flowState = flowState
+        self.peers = peers
         worker = try SerialThread("sel-monitors")
         updates = try PacedJob(on: worker)
     }
@@ -50,7 +57,12 @@ final class MonitorService: NodeService {
 
     func connect() { follow() }
 
-    func handle(_ event: NodeEvent) { if case .topologyChanged = event { follow() } }
+    func handle(_ event: NodeEvent) {
+        switch event {
+        case .topologyChanged, .peerViewChanged: follow()
+        default: break
+        }
+    }
 
     /// Schedules an update to the current topology.
     private func follow() { updates.request { [self] in update(context.replica.state.topology) } }
@@ -58,6 +70,7 @@ final class MonitorService: NodeService {
     func stop() {
         worker.add { [self] in
             let all = running.withLock { running in
+                running.hasStopped = true
                 defer { running.monitors = [:] }
                 return running.monitors.values.map { $0 }
             }
@@ -66,16 +79,54 @@ final class MonitorService: NodeService {
         worker.finish()
     }
 
-    private func update(_ topology: Topology) {
+    /// The pools that this host checks now, by router, with only the members that it checks.
+    private func assign(_ topology: Topology) -> [DevicePath: [Pool]] {
+        let view = peers.view
+        let lost = view.names(where: \.isLost)
+        let before = running.withLock { $0.scopes }
+        let now = monotonicNanoseconds()
+        var scopes: [DevicePath: CheckScope] = [:]
+        var standingIn: [DevicePath: String] = [:]
         var wanted: [DevicePath: [Pool]] = [:]
-        for paths in topology.ports.bound(to: context.name).values {
-            for path in paths where path.isMonitor {
+        for host in lost.union([context.name]) {
+            for path in topology.ports.bound(to: host).values.joined() where path.isMonitor {
                 guard let router = topology.routers[path.device], topology.ports[path]?.isMonitor == true else {
                     continue
                 }
-                wanted[router.path] = topology.monitored(by: router)
+                let checker = host == context.name ? nil : host
+                var scope = before[router.path] ?? CheckScope()
+                scope.update(checker: checker, view, now: now)
+                scopes[router.path] = scope
+                var pools = topology.monitored(by: router)
+                if scope.members != .all || !lost.isEmpty {
+                    for index in pools.indices {
+                        pools[index].members.removeAll { member in
+                            let place = context.agent.host(of: member, behind: router.path)
+                            return !scope.includes(memberOn: place, own: context.name, view)
+                        }
+                    }
+                }
+                guard scope.members == .all || pools.contains(where: { !$0.members.isEmpty }) else { continue }
+                wanted[router.path] = pools
+                standingIn[router.path] = checker
             }
         }
+        let old = running.withLock { running in
+            running.scopes = scopes
+            defer { running.standingIn = standingIn }
+            return running.standingIn
+        }
+        for (router, host) in standingIn where old[router] != host {
+            context.say(
+                "members behind router \(router) that are on this host are checked here: \(host) doesn't answer")
+        }
+        if old != standingIn { context.events.post(.standingIn(standingIn)) }
+        return wanted
+    }
+
+    private func update(_ topology: Topology) {
+        if running.withLock({ $0.hasStopped }) { return }
+        let wanted = assign(topology)
         let gone = running.withLock { running in
             let gone = running.monitors.filter { wanted[$0.key] == nil }
             for router in gone.keys { (running.monitors[router], running.pools[router]) = (nil, nil) }
@@ -85,13 +136,8 @@ final class MonitorService: NodeService {
             return gone.values.map { $0 }
         }
         for monitor in gone { monitor.close() }
-        // After a restart our topology may be stale, and another host may run the checks by now: wait for a leader.
-        let mayBegin = context.replica.agreement.leader != nil
-        running.withLock { running in
-            running.isWaiting = !mayBegin && wanted.keys.contains { running.monitors[$0] == nil }
-        }
         for (router, pools) in wanted {
-            guard let monitor = monitor(of: router, mayBegin: mayBegin) else { continue }
+            guard let monitor = monitor(of: router) else { continue }
             let isNew = running.withLock { running in
                 defer { running.pools[router] = pools }
                 return running.pools[router] != pools
@@ -108,9 +154,8 @@ final class MonitorService: NodeService {
             })
     }
 
-    private func monitor(of router: DevicePath, mayBegin: Bool) -> RouterMonitor? {
+    private func monitor(of router: DevicePath) -> RouterMonitor? {
         if let known = running.withLock({ $0.monitors[router] }) { return known }
-        guard mayBegin else { return nil }
         let (budget, last) = running.withLock { running in
             let budget = running.budgets[router.tenant] ?? CheckBudget()
             running.budgets[router.tenant] = budget
@@ -154,18 +199,27 @@ final class MonitorService: NodeService {
 
     // MARK: - Monitor ports
 
-    /// Retries failed monitors. On the leader, also keeps monitor ports on hosts that answer.
+    /// Retries failed monitors, and reports virtual addresses without members. On the leader, also keeps
+    /// monitor ports on hosts that answer.
     func run() async {
         var plan = MonitorPortPlan()
+        var surveyed = ContinuousClock.now
         while !Task.isCancelled {
             let isIdle = context.replica.state.topology.pools.isEmpty
             await Beat.next(isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
             renew()
+            if ContinuousClock.now - surveyed >= Self.surveyInterval, !isIdle || context.alarms.isRaised(.pool) {
+                surveyed = .now
+                await worker.run { [context] in
+                    context.alarms.set(.pool, context.agent.poolAlarms(context.replica.state.topology))
+                }
+            }
             guard context.replica.agreement.role == .leader else {
                 if plan.settled != nil || !plan.refused.isEmpty { context.alarms.clear(.monitorPorts) }
                 plan = MonitorPortPlan()
                 continue
             }
+            if peers.view.isUndecided, !isIdle { continue }
             let state = context.replica.state
             let basis = MonitorPortPlan.Basis(revision: state.topology.revision, present: present(state))
             guard plan.isDue(basis, now: .now) else { continue }
@@ -229,20 +283,26 @@ final class MonitorService: NodeService {
             // A failure is over once the router answers.
             let well = running.problems.keys.filter { running.monitors[$0]?.isHeard ?? false }
             for router in well { running.problems[router] = nil }
-            return running.isWaiting || !well.isEmpty
+            return running.scopes.values.contains(where: \.isWaiting) || !well.isEmpty
                 || running.problems.contains { $0.value.isDue(now: .now) && running.monitors[$0.key] == nil }
         }
         if isDue { follow() }
     }
 
-    /// Hosts that answer: membership doesn't consider them dead, and a tunnel to them works.
+    /// Hosts that can run checks: membership doesn't consider them dead, and their tunnels work.
     private func present(_ state: ClusterState) -> Set<String> {
+        let view = peers.view
+        // If only the leader's own tunnels are broken, the others know better.
+        let connected = view.names { $0.standing?.hasTunnel == true }
+        if view.isIsolated, !connected.isEmpty { return connected }
         let down = context.agent.reach().dead
         var present: Set<String> = [context.name]
         for record in state.nodes.values where record.id != context.replica.id && !down.contains(record.name) {
             let heard = flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state }
             if let heard, heard <= .suspect { present.insert(record.name) }
         }
-        return present
+        // A node without tunnels reaches no member on another host.
+        let forwarding = present.filter { state.topology.hosts[$0]?.tunnelAddresses.isEmpty == false }
+        return forwarding.isEmpty ? present : forwarding
     }
 }

@@ -61,7 +61,8 @@ package final class Node: Sendable {
         let flowState = try StateService(context)
         let names = NameForwarder { [agent = context.agent] in agent.deliver($0, to: $1) }
         let vxlan = try VXLANService(context)
-        let gateway = try GatewayService(context, flowState, vxlan)
+        let peers = PeerWatch(context)
+        let gateway = try GatewayService(context, flowState, vxlan, peers)
         let machines = MachineService(context, follower)
         let exporter = FlowExporter(context)
         let reports = NodeReports(
@@ -71,12 +72,13 @@ package final class Node: Sendable {
         let legs = LegService(context)
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
-            context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState, reports: reports
-        )
+            context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState,
+            gateway: gateway, reports: reports)
         server = APIServer(responder, tls: try context.certificates.apiContext())
         services = [
             follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
-            try MonitorService(context, flowState), ServiceWatch(context, flowState, segments), segments, vxlan,
+            peers, try MonitorService(context, flowState, peers),
+            ServiceWatch(context, flowState, segments), segments, vxlan,
             PathWatch(context, flowState),
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
             Housekeeping(context, flowState, server), RemovalWatch(context),

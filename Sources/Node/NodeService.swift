@@ -47,6 +47,10 @@ enum NodeEvent: Sendable {
     case linksChanged
     /// Some addresses of another host failed or recovered.
     case detoursChanged
+    /// The node's ``PeerView`` changed.
+    case peerViewChanged
+    /// This host stands in for the monitor ports of other hosts: the lost host by router.
+    case standingIn([DevicePath: String])
     /// The agent demands blocks of ports for source translation.
     case portsWanted
     /// A packet thread noted the MAC of a machine, or its arrival.

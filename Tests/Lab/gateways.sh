@@ -145,9 +145,10 @@ status --host h1 | grep -q 'daemon ended 1 times' || { status >"$work/out"; fail
 quietly "$selvage" lab partition h1 h2,h3 --lab $lab || fail partition
 sleep 5
 stretch "a host with uplinks is cut off from the others" $slow
-status --host h1 | grep -q 'announces nothing' || { status >"$work/out"; fail_timed "the host that is cut off announces still"; }
+prints 'last resort behind h2' status --host h1 || fail_timed "the host that is cut off has not stepped back"
+for isp in isp1 isp2; do lacks 'via 100.64.1' at $isp ip route show 203.0.113.0/24 || fail "$isp sends to the host that is cut off"; done
 quietly "$selvage" lab heal --lab $lab || fail heal
-eventually 30 prints 'announces 203.0.113.0/24' status --host h1 || fail "it does not announce again"
+eventually 30 lacks 'why:' status --host h1 || fail "it does not announce again"
 sleep 3
 stretch "it is connected again" 1000
 

@@ -90,6 +90,8 @@ quiet_labs() {
     quiet script "ports that firewalls close between hosts" closed.sh DEPTH="$depth"
     quiet script "addresses of routers that get another MAC" announce.sh
     quiet script "hosts in two parts that meet again" partition.sh
+    quiet script "the host that is left of two" survivors.sh
+    quiet script "uplinks that step back for others" rivals.sh DAEMON=$other
     quiet script "uplinks of hosts with machines of their own, both families" near.sh
     wait
     # By now the machine has room for a second one. And the kernel has one limit for what all namespaces refuse by ICMP, which scans of

@@ -190,17 +190,18 @@ echo "$routes routes: all nodes know them $all ms after the first daemon had all
 at isp1 pkill -9 -f "bgpd -f $files" ; at isp2 pkill -9 gobgpd
 eventually 20 prints '^selvage_learned_routes{.*} 0$' at h3 curl -s --unix-socket "$files/h3.sock" http://x/metrics || fail "routes of providers that are gone are there still"
 
-# Who hears of no leader announces for as long as is said, and again as soon as there is one.
+# A host that is cut off announces for as long as is said, and again as soon as it is back.
 change 's/as: \["65001"\]/&, patience: ["3600000"], leaderless: ["4000"]/'
 told '^  announces 203.0.113.0' "what is to be told is not"
 alone=$(now)
-for host in h2 h3; do quietly "$selvage" lab kill $host --lab $lab || fail "lab kill $host"; done
+quietly "$selvage" lab partition h1 h2,h3 --lab $lab || fail "lab partition"
 status() { "$selvage" bgp status -o wide --lab $lab --host h1 "$@"; }
-told 'announces nothing' "a host without a leader announces for ever"
+eventually 30 prints 'h2, because this host has no leader' status || fail "a host without a leader announces for ever"
 took=$(($(now) - alone))
-echo "without a leader for 4 s: nothing was announced after $took ms"
+echo "without a leader for 4 s: it stepped back after $took ms"
 [ $took -ge 4000 ] || fail "it stopped announcing too early"
 [ $took -le 12000 ] || fail_timed "it stopped announcing too late"
-quietly "$selvage" lab start h2 --lab $lab || fail "lab start h2"
+quietly "$selvage" lab heal --lab $lab || fail "lab heal"
+eventually 30 lacks 'why:' status || fail "with a leader it still steps back"
 told '^  announces 203.0.113.0' "with a leader it does not announce again"
 echo passed

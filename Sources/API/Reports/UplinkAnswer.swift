@@ -40,6 +40,8 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
     /// Destinations learned from the peers.
     package var routes: Int
     package var announced: [String]
+    /// Why networks aren't announced, or only as a last resort.
+    package var withheld: String?
     package var problem: String?
     package var peers: [Peer]
 }
@@ -62,7 +64,8 @@ extension UplinkAnswer {
             return UplinkAnswer(
                 port: port, isRunning: daemon.isRunning, failures: daemon.failures,
                 routes: daemon.routes ?? peers.map(\.accepted).reduce(0, +),
-                announced: daemon.announced.map(\.description), problem: daemon.problem, peers: peers)
+                announced: daemon.announced.map(\.description), withheld: daemon.withheld,
+                problem: daemon.problem, peers: peers)
         }
     }
 }

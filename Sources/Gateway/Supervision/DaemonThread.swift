@@ -13,6 +13,8 @@ package struct DaemonStatus: Sendable {
     /// Number of learned destinations; `nil` if the node doesn't read the daemon's routes.
     package var routes: Int?
     package var announced: [Prefix] = []
+    /// Why prefixes aren't announced, or only as a last resort.
+    package var withheld: String?
     package var peers: [PeerStatus] = []
 }
 

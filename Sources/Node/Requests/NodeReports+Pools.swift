@@ -25,9 +25,7 @@ extension NodeReports {
     private static let countedPorts = 256
 
     private func view(of member: PoolMember, of pool: Pool, from router: Router) -> MemberAnswer.View {
-        let known =
-            pool.monitor == nil
-            ? nil : agent.state.health(of: member.identity, pool: .balance(pool.path, router: router.path))
+        let known = agent.health(of: member, in: pool, behind: router.path)
         // A member without a configured port gets connections at the ports of the virtual address.
         var ports: Set<UInt32> = []
         for virtual in router.translation.virtual where virtual.pool == pool.path.name {
@@ -47,6 +45,12 @@ extension NodeReports {
                     to: member.address, port: UInt16(truncatingIfNeeded: one), ipProtocol: UInt8(one >> 16),
                     zone: .router(router.path))
         }
+        if let host = agent.host(of: member, behind: router.path, among: agent.reach().dead) {
+            let since = known.flatMap { $0.isUp ? nil : rfc3339(Int64($0.since / 1000)) }
+            return MemberAnswer.View(
+                router: router.path.description, health: "down", reason: "its host \(host) doesn't answer",
+                since: since, connections: connections)
+        }
         return MemberAnswer.View(
             router: router.path.description, health: known.map { $0.isUp ? "up" : "down" } ?? "unknown",
             reason: known?.reason ?? (pool.monitor == nil ? "not checked" : nil),
@@ -56,17 +60,16 @@ extension NodeReports {
     /// Adds the health of checked members to the metrics.
     func healthMetrics(_ text: inout MetricsText) {
         let topology = replica.state.topology
+        let dead = agent.reach().dead
         var samples: [MetricsText.Sample] = []
         for router in topology.routers.values.sorted(by: { $0.path < $1.path }) {
             for pool in topology.monitored(by: router) {
                 for member in pool.members {
-                    guard
-                        let health = agent.state.health(
-                            of: member.identity, pool: .balance(pool.path, router: router.path))
-                    else { continue }
+                    guard agent.health(of: member, in: pool, behind: router.path) != nil else { continue }
+                    let isUp = agent.works(member, in: pool, behind: router.path, lost: dead)
                     samples.append(
                         .init(
-                            UInt64(health.isUp ? 1 : 0), ("pool", pool.path.description),
+                            UInt64(isUp ? 1 : 0), ("pool", pool.path.description),
                             ("router", router.path.description), ("member", member.name)))
                 }
             }

@@ -42,6 +42,8 @@ enum PeerMethod: UInt8 {
     case vitalInterfaces = 20
     /// Give a closed interface back to the host: its name -> JSON of ``ReleaseOutcome``.
     case release = 21
+    /// How the node is connected, and which of its uplinks work: empty -> JSON of ``Standing``.
+    case standing = 70
 }
 
 extension NodeResponder {
@@ -96,6 +98,7 @@ extension NodeResponder {
             else { throw StoreRefusal.refused("this node doesn't have that secret", "ask another node") }
             return secret
         case .hasStateSecret: return [flowState.keys[String(decoding: bytes, as: UTF8.self)] == nil ? 0 : 1]
+        case .standing: return Array(try JSONEncoder().encode(gateway.standing(for: node)))
         case .vitalInterfaces: return Array(try JSONEncoder().encode(context.agent.vitalInterfaces))
         case .release:
             return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))

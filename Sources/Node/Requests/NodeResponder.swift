@@ -21,6 +21,7 @@ struct NodeResponder: NodeInterface {
     let boundary: BoundaryService
     let vitalInterfaces = VitalInterfaceCache()
     let flowState: StateService
+    let gateway: GatewayService
     let reports: any ReportSource
 
     var replica: Replica { context.replica }

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Members of pools, as this host sees them.
+extension Agent {
+    /// The host of a member's port; `nil` if no single host is known.
+    package func host(of member: PoolMember, behind router: DevicePath) -> String? {
+        let fabric = control.withLock { $0.fabric }
+        return fabric.host(ofMember: member.address, behind: router, state)
+    }
+
+    /// The host of a member's port, if it is one of `hosts`.
+    package func host(of member: PoolMember, behind router: DevicePath, among hosts: Set<String>) -> String? {
+        if hosts.isEmpty { return nil }
+        return host(of: member, behind: router).flatMap { hosts.contains($0) ? $0 : nil }
+    }
+
+    /// The result of a member's health checks; `nil` if there is none.
+    package func health(of member: PoolMember, in pool: Pool, behind router: DevicePath) -> MemberHealth? {
+        pool.monitor == nil ? nil : state.health(of: member.identity, pool: .balance(pool.path, router: router))
+    }
+
+    /// Whether a member has neither failed its checks, nor is on one of the `lost` hosts.
+    package func works(_ member: PoolMember, in pool: Pool, behind router: DevicePath, lost: Set<String>) -> Bool {
+        health(of: member, in: pool, behind: router)?.isUp != false
+            && host(of: member, behind: router, among: lost) == nil
+    }
+
+    /// Ports that belong on this host and aren't bound.
+    package var unboundPorts: Set<PortPath> { control.withLock { Set($0.problems.keys) } }
+}

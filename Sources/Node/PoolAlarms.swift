@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import FlowTables
+import Gateway
+import HashTreeCollections
+import Store
+import Topology
+import Wire
+
+extension Agent {
+    /// Alarms about virtual addresses without a member that takes new connections.
+    func poolAlarms(_ topology: Topology) -> [Alarm] {
+        if topology.pools.isEmpty { return [] }
+        let dead = reach().dead
+        var alarms: [Alarm] = []
+        for router in topology.routers.values where router.isEnabled && !router.translation.virtual.isEmpty {
+            for virtual in topology.unserved(of: router, works: { works($1, in: $0, behind: router.path, lost: dead) })
+            {
+                let pool = DevicePath(tenant: router.path.tenant, name: virtual.pool)
+                let (cause, remedy) = explain(topology.pools[pool], virtual.address.family, router.path, dead: dead)
+                alarms.append(
+                    Alarm(
+                        .pool, about: "\(router.path) \(virtual.id)",
+                        "virtual address \(virtual.address) of router \(router.path) has no member: "
+                            + "in pool \(pool), \(cause)",
+                        remedy: "\(remedy); see selvage member \(pool)"))
+            }
+        }
+        return alarms
+    }
+
+    private func explain(
+        _ pool: Pool?, _ family: AddressFamily, _ router: DevicePath, dead: Set<String>
+    ) -> (cause: String, remedy: String) {
+        let members = pool?.members.filter { $0.address.family == family } ?? []
+        if members.isEmpty { return ("there is no IPv\(family.rawValue) member", "add one") }
+        let configured = members.filter { $0.state == .up && $0.weight > 0 }
+        if configured.isEmpty { return ("all drain, are set down or have no weight", "set one up") }
+        let hosts = configured.map { host(of: $0, behind: router, among: dead) }
+        if hosts.contains(nil) { return ("health checks fail", "start a server") }
+        let names = Set(hosts.compactMap(\.self)).sorted().joined(separator: ", ")
+        return ("all are on hosts that don't answer (\(names))", "bring a host back")
+    }
+}

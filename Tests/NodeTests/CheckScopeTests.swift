@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+import Node
+import Testing
+
+struct CheckScopeTests {
+    private let second: UInt64 = 1_000_000_000
+
+    private func beside(
+        _ tunnel: PeerView.Tunnel, _ contact: PeerView.Contact = .pending, leader: Bool = false
+    ) -> PeerView {
+        PeerView(hasLeader: leader, peers: ["h2": .init(isVoter: true, tunnel: tunnel, contact: contact)])
+    }
+
+    @Test func `a host checks its own members while the checking host is lost`() {
+        var scope = CheckScope()
+        let alone = beside(.down, .silent)
+        scope.update(checker: "h2", alone, now: 0)
+        #expect(scope.members == .nobody, "a leader may move the port")
+        scope.update(checker: "h2", alone, now: 2 * second)
+        #expect(["h1", "h2", nil].map { scope.includes(memberOn: $0, own: "h1", alone) } == [true, false, true])
+        #expect(!scope.includes(memberOn: nil, own: "h1", beside(.up)), "answers may arrive elsewhere")
+        scope.update(checker: "h2", beside(.up), now: 3 * second)
+        #expect(scope.members == .nobody)
+    }
+
+    @Test func `the checking host needs a leader to begin, but not to go on`() {
+        var scope = CheckScope()
+        for time in [0, 2 * second] { scope.update(checker: nil, beside(.up), now: time) }
+        #expect(scope.members == .own)
+        scope.update(checker: nil, beside(.up, leader: true), now: 3 * second)
+        scope.update(checker: nil, beside(.up), now: 9 * second)
+        #expect(scope.members == .all)
+    }
+
+    @Test func `members of a host that lacks only its tunnel are left to that host`() {
+        var scope = CheckScope()
+        scope.update(checker: nil, beside(.up, leader: true), now: 0)
+        let standing = Standing(hasLeader: true, hasTunnel: false, uplinks: [])
+        #expect(!scope.includes(memberOn: "h2", own: "h1", beside(.down, .answers(standing))))
+        #expect(scope.includes(memberOn: "h2", own: "h1", beside(.down, .silent)))
+        #expect(scope.includes(memberOn: "h2", own: "h1", beside(.down, .answers(nil))), "an earlier version")
+    }
+}
