@@ -91,6 +91,7 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
