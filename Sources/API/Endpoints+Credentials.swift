@@ -27,7 +27,7 @@ struct CredentialEndpoints {
             answers: [.init(status: 200, text: "Certificates.", schema: .array(Schemas.clientRecord))], problems: [503]
         ) { [node] call in
             let state = try await node.state(for: call)
-            let now = wallClock()
+            let now = node.replica.timeOfDay.now
             let current = state.clients.values.filter { state.end(of: $0) > now }
             return try .json(
                 current.sorted { ($0.name, $0.notAfter, $0.serial) < ($1.name, $1.notAfter, $1.serial) }
@@ -142,7 +142,7 @@ struct CredentialEndpoints {
                     request.name, "role is \"\(request.role)\"", "use viewer, tenant:NAME or operator")
             }
             let secret = Cryptography.random(24)
-            let now = wallClock()
+            let now = node.replica.timeOfDay.now
             let key = AccessKey(
                 name: request.name, role: role, secretHash: Cryptography.sha256(secret), created: now,
                 expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)

@@ -5,6 +5,7 @@ import Fields
 import Foundation
 import Founding
 import Lab
+import Linux
 import Manifest
 import Store
 import TLS
@@ -114,7 +115,9 @@ package struct ClientOptions: ParsableArguments {
         return APIClient(
             .tls(
                 host: address.host, port: address.port,
-                try TLSContext(identity: identity, authorities: authorities, verification: .required),
+                try TLSContext(
+                    identity: identity, authorities: authorities, verification: .required,
+                    expiry: .checked(by: wallSeconds)),
                 name: address.host), key: bearer, timeoutSeconds: timeout)
     }
 

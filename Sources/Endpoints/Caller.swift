@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import HTTP
-import Linux
 import Store
 import TLS
 import Wire
@@ -21,7 +20,7 @@ package struct Caller: Sendable {
 
     /// Checks a credential against the cluster's current state.
     package init(_ credential: Credential, _ replica: Replica) throws(APIError) {
-        let now = wallSeconds()
+        let now = replica.timeOfDay.now
         self = try replica.withState { credential.caller(in: $0, now: now) }.get()
     }
 }

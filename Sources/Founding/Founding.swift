@@ -16,8 +16,9 @@ package enum Founding {
     package static let authorityLifetime: Int64 = 3650 * 86_400
     /// Validity of a node's certificate, seconds: ninety days. The node renews it when a third of that is left.
     package static let certificateLifetime: Int64 = 90 * 86_400
-    /// Tolerated difference between clocks, seconds.
-    package static let clockSkew: Int64 = 300
+    /// Beginning of all certificates: the Unix epoch. So clients and older nodes, which check it, accept a certificate
+    /// whatever their clocks or the signer's showed.
+    package static let notBefore: Int64 = 0
 
     /// Name and addresses of a new node.
     package struct Node: Sendable {
@@ -81,12 +82,12 @@ package enum Founding {
     static func writeFirstCertificates(
         cluster: String, node: String, _ names: CertificateNames, in directory: NodeDirectory, lifetime: Int64
     ) throws -> (Authority, Certificate) {
-        let now = wallSeconds()
-        let authority = try makeAuthority(ofCluster: cluster)
+        let now = max(wallSeconds(), ClusterClock.earliest)
+        let authority = try makeAuthority(ofCluster: cluster, now: now)
         try write(authority, directory)
         let key = try PrivateKey()
         let certificate = try authority.sign(
-            CertificateRequest(key: key, commonName: node), names: names, from: now - clockSkew,
+            CertificateRequest(key: key, commonName: node), names: names, from: notBefore,
             until: now + lifetime)
         try directory.write(authorities: [authority.certificate])
         try directory.write(certificate, key)
@@ -94,14 +95,17 @@ package enum Founding {
     }
 
     /// Makes an authority for a cluster of this name.
-    package static func makeAuthority(ofCluster name: String) throws(TLSError) -> Authority {
+    package static func makeAuthority(ofCluster name: String, now: Int64 = wallSeconds()) throws(TLSError) -> Authority
+    {
         // Common names have 64 characters at most, so a long cluster name goes without the prefix.
         let long = "Selvage \(name)"
-        let now = wallSeconds()
         return try Authority(
             commonName: long.unicodeScalars.count <= CertificateNames.longestCommonName ? long : name,
-            from: now - clockSkew, until: now + authorityLifetime)
+            from: notBefore, until: max(now, ClusterClock.earliest) + authorityLifetime)
     }
+
+    /// The time at which an authority was made, in seconds since the Unix epoch.
+    package static func creation(of authority: Certificate) -> Int64 { authority.notAfter - authorityLifetime }
 
     package static func write(_ authority: Authority, _ directory: NodeDirectory) throws {
         let file = directory.authorityKeyFile(hexadecimal(authority.certificate.fingerprint))
@@ -128,6 +132,22 @@ package enum Founding {
         package var secret: [UInt8]
         /// SHA-256 of the authority's certificate. It proves that an answer comes from this cluster.
         package var fingerprint: [UInt8]
+
+        private static let randomBytes = 24
+
+        /// Makes a secret that ends with the cluster's time. Older versions pass it on like any other.
+        package static func makeSecret(now: Int64) -> [UInt8] {
+            var out = ByteWriter()
+            out.raw(Cryptography.random(randomBytes))
+            out.number(UInt64(bitPattern: now))
+            return out.bytes
+        }
+
+        /// The cluster's time when the token was made, in seconds since the Unix epoch; `nil` if an older version made it.
+        package var made: Int64? {
+            guard secret.count == Token.randomBytes + 8 else { return nil }
+            return Int64(bitPattern: secret.suffix(8).reduce(0) { $0 << 8 | UInt64($1) })
+        }
 
         /// Text form: one word that can be copied.
         package var text: String {
@@ -175,9 +195,16 @@ package enum Founding {
                 failures.append("\(error)")
             }
         }
+        let reason = "no node of the cluster let this host join: \(failures.joined(separator: "; "))"
+        if failures.contains(where: { $0.contains("certificate has expired") }) {
+            let made = token.made.map { ", and the cluster's showed \(rfc3339($0)) when it made the token" } ?? ""
+            throw NodeError(
+                "\(reason); the clock of this host shows \(rfc3339(wallSeconds()))\(made)",
+                "set the wrong clock; if both are right, selvage cluster status on a node names the remedy")
+        }
         throw NodeError(
-            "no node of the cluster let this host join: \(failures.joined(separator: "; "))",
-            "check that \(token.addresses.joined(separator: " or ")) can be reached from here", isUnreachable: true)
+            reason, "check that \(token.addresses.joined(separator: " or ")) can be reached from here",
+            isUnreachable: true)
     }
 
     private static func join(
@@ -196,8 +223,11 @@ package enum Founding {
                 "the token is for another cluster than the one at \(address.host):\(address.port)",
                 "check the address, or make a new token: selvage cluster token")
         }
-        // Then send the secret, but only to a node with a certificate of that authority.
-        let context = try TLSContext(identity: nil, authorities: [authority], verification: .required)
+        // Then send the secret, but only to a node with a certificate of that authority. The token tells the time for
+        // that check, because a new host's clock is often wrong.
+        let now = token.made ?? wallSeconds()
+        let context = try TLSContext(
+            identity: nil, authorities: [authority], verification: .required, expiry: .checked(by: { now }))
         let client = APIClient(.tls(host: address.host, port: address.port, context, name: nil))
         let key = try PrivateKey()
         let id = try persistentID(directory)

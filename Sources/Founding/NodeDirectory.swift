@@ -115,10 +115,14 @@ package struct NodeDirectory: Sendable {
         try Files.replace(identityFile, Array(try encoder.encode(identity)) + [10])
     }
 
-    /// Reads the node's certificate and key, and checks that they match.
+    /// Reads the node's certificate and key, and checks that they match. These may be the ones that ``finishRenewal()``
+    /// couldn't install yet.
     package func credential() throws -> (certificate: Certificate, key: PrivateKey) {
-        let certificate = try Certificate(pem: try text(certificateFile))
-        let key = try PrivateKey(pem: try text(keyFile))
+        let manager = FileManager.default
+        let isRenewed = manager.fileExists(atPath: certificateFile + ".next")
+        let isKeyWaiting = isRenewed && manager.fileExists(atPath: keyFile + ".next")
+        let certificate = try Certificate(pem: try text(isRenewed ? certificateFile + ".next" : certificateFile))
+        let key = try PrivateKey(pem: try text(isKeyWaiting ? keyFile + ".next" : keyFile))
         guard certificate.isFor(key) else {
             throw NodeError(
                 "\(certificateFile) is not for the key in \(keyFile)", "restore both from one copy, or join anew")
@@ -127,7 +131,9 @@ package struct NodeDirectory: Sendable {
     }
 
     package func write(_ certificate: Certificate, _ key: PrivateKey) throws {
-        // A crash between the writes does no harm: the old files stay in use until both new ones are written.
+        // Otherwise the certificate of an earlier attempt could be left with the key of this one.
+        try finishRenewal()
+        // A crash or a full disk between the writes does no harm: the old files stay in use until both new ones are written.
         try Files.replace(keyFile + ".next", Array(try key.pem().utf8))
         try Files.replace(certificateFile + ".next", Array(try certificate.pem().utf8), mode: 0o644)
         try finishRenewal()

@@ -56,7 +56,8 @@ extension Founding {
         for entry in LogStore.tail(of: contents, behind: state.applied) { _ = try state.apply(entry) }
         let (certificate, key) = try directory.credential()
         let context = try TLSContext(
-            identity: (certificate, key), authorities: try directory.authorities(), verification: .required)
+            identity: (certificate, key), authorities: try directory.authorities(), verification: .required,
+            expiry: .leftToCaller)
         var survey = Survey(
             answering: [], silent: [], leader: nil, voters: state.nodes.values.count { $0.role == .voter },
             votes: state.nodes[identity.id]?.role == .voter)

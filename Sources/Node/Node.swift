@@ -74,14 +74,14 @@ package final class Node: Sendable {
         responder = NodeResponder(
             context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState,
             gateway: gateway, reports: reports)
-        server = APIServer(responder, tls: try context.certificates.apiContext())
+        server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
             follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
             peers, try MonitorService(context, flowState, peers),
             ServiceWatch(context, flowState, segments), segments, vxlan,
             PathWatch(context, flowState),
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
-            Housekeeping(context, flowState, server), RemovalWatch(context),
+            try Housekeeping(context, flowState, server), RemovalWatch(context),
         ]
         context.events.subscribe(services)
     }

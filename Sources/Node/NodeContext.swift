@@ -17,7 +17,10 @@ import Wire
 final class NodeContext: Sendable {
     let configuration: NodeConfiguration
     let identity: NodeDirectory.Identity
+    /// Writes the files of certificates and secrets.
+    let fileThread: SerialThread
     let certificates: Certificates
+    let clocks = ClockWatch()
     let replica: Replica
     /// Announces the host's own addresses and learns routes to other hosts; `nil` if not configured.
     let underlay: UnderlayDaemon?
@@ -45,8 +48,10 @@ final class NodeContext: Sendable {
                 "\(configuration.directory.path): can't start, because an operation was interrupted (\(unfinished))",
                 "run selvage cluster recover here again, and let it finish")
         }
+        fileThread = try SerialThread("sel-files")
         certificates = try Certificates(
-            configuration.directory, identity, lifetime: configuration.certificateLifetime)
+            configuration.directory, identity, lifetime: configuration.certificateLifetime, thread: fileThread, say: say
+        )
         standIn = StandIn(of: configuration.directory, say: say).hold()
         replica = try Replica(
             try Self.replicaConfiguration(configuration, identity, certificates), log: say)
@@ -93,6 +98,19 @@ final class NodeContext: Sendable {
     /// Sends a request to another node.
     func ask(_ node: NodeID, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 3) async throws -> [UInt8] {
         try await replica.request(node, method: method.rawValue, bytes, timeout: .seconds(seconds))
+    }
+
+    /// Sends a request to several nodes at once, except to this one. Returns the answers that came.
+    func askOthers(_ nodes: some Sequence<NodeID>, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 2)
+        async
+        -> [NodeID: [UInt8]]
+    {
+        await withTaskGroup(of: (NodeID, [UInt8]?).self) { group in
+            for node in nodes where node != replica.id {
+                group.addTask { (node, try? await self.ask(node, method, bytes, seconds: seconds)) }
+            }
+            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+        }
     }
 
     /// Warns if the underlay doesn't announce the host's tunnel address.

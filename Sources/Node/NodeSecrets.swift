@@ -109,8 +109,7 @@ package struct NodeSecrets {
 
     private static func isOlder(_ authority: AuthorityRecord, than time: Int64) -> Bool {
         guard let certificate = try? Certificate(pem: authority.certificate) else { return true }
-        // Certificates are dated back.
-        return certificate.notBefore + Founding.clockSkew + recoverySeconds < time
+        return Founding.creation(of: certificate) + recoverySeconds < time
     }
 
     private static func list(_ items: [some CustomStringConvertible]) -> String {

@@ -89,6 +89,13 @@ package final class Certificate: @unchecked Sendable {  // immutable, and OpenSS
         return X509_check_private_key(handle, key.handle) == 1
     }
 
+    /// Whether clients accept the certificate for all of these DNS names and addresses.
+    package func covers(_ names: CertificateNames) -> Bool {
+        defer { ERR_clear_error() }
+        return names.dns.allSatisfy { X509_check_host(handle, $0, $0.utf8.count, 0, nil) == 1 }
+            && names.addresses.allSatisfy { X509_check_ip_asc(handle, $0, 0) == 1 }
+    }
+
     private static func text(_ string: UnsafePointer<ASN1_STRING>) -> String {
         let count = Int(ASN1_STRING_length(string))
         guard count > 0, let start = ASN1_STRING_get0_data(string) else { return "" }

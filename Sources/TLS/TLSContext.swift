@@ -6,6 +6,7 @@ import COpenSSL
 /// A context is immutable. A renewed certificate needs a new context, for new sessions.
 package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and it never changes after init
     let handle: OpaquePointer
+    let expiry: Expiry
 
     /// Requirements for the peer's certificate.
     package enum Verification: Sendable {
@@ -15,6 +16,15 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
         case optional
         /// No check. Callers that need to know the peer compare the fingerprint.
         case none
+    }
+
+    /// Treatment of the ends of the peer's certificate and of its authority. Their beginnings are never checked: a
+    /// certificate that exists has been issued, so only a wrong clock can make it seem to begin later.
+    package enum Expiry: Sendable {
+        case checkedBySystemClock
+        /// The handshake checks them by a clock, which gives seconds since the Unix epoch.
+        case checked(by: @Sendable () -> Int64)
+        case leftToCaller
     }
 
     /// Versions of TLS.
@@ -30,10 +40,11 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
     ///   - oldest: oldest accepted version.
     package init(
         identity: (certificate: Certificate, key: PrivateKey)?, authorities: [Certificate], verification: Verification,
-        oldest: Version = .tls13
+        expiry: Expiry = .checkedBySystemClock, oldest: Version = .tls13
     ) throws(TLSError) {
         guard let context = SSL_CTX_new(TLS_method()) else { throw .library() }
         handle = context
+        self.expiry = expiry
         guard cossl_use_version(context, oldest == .tls12 ? TLS1_2_VERSION : TLS1_3_VERSION) == 1 else {
             throw .library()
         }
@@ -52,10 +63,19 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
             // Send the authorities' names, so that clients of several clusters can choose a certificate.
             if SSL_CTX_add_client_CA(context, authority.handle) != 1 { throw .library() }
         }
-        switch verification {
-        case .required: SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
-        case .optional: SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nil)
-        case .none: SSL_CTX_set_verify(context, SSL_VERIFY_NONE, nil)
+        if case .leftToCaller = expiry {
+            X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), UInt(X509_V_FLAG_NO_CHECK_TIME))
+        }
+        let mode =
+            switch verification {
+            case .required: SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT
+            case .optional: SSL_VERIFY_PEER
+            case .none: SSL_VERIFY_NONE
+            }
+        SSL_CTX_set_verify(context, mode) { isValid, chain in
+            guard isValid == 0, X509_STORE_CTX_get_error(chain) == X509_V_ERR_CERT_NOT_YET_VALID else { return isValid }
+            X509_STORE_CTX_set_error(chain, X509_V_OK)
+            return 1
         }
     }
 

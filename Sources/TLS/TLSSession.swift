@@ -24,6 +24,9 @@ package final class TLSSession {
         }
         SSL_set_bio(session, incoming, outgoing)
         (handle, self.incoming, self.outgoing, self.context) = (session, incoming, outgoing, context)
+        if case .checked(let clock) = context.expiry {
+            X509_VERIFY_PARAM_set_time(SSL_get0_param(session), Int(clock()))
+        }
         switch role {
         case .client:
             SSL_set_connect_state(session)

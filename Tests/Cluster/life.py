@@ -320,8 +320,8 @@ def impostors(c):
     check("wiped and joined anew, it is a node again")
 
 
-def certificate(c, name, days, signed):
-    """A certificate of a node's form, by the cluster's authority or by nobody."""
+def certificate(c, name):
+    """A certificate of a node's form that nobody signed."""
     base = f"{c.directory}/{name}"
     identity = json.load(open(f"{c.data('n1')}/node.json"))
     with open(f"{base}.ext", "w") as out:
@@ -329,13 +329,7 @@ def certificate(c, name, days, signed):
     run = lambda *command: subprocess.run(["openssl", *command], check=True, capture_output=True, timeout=20)
     run("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}", "-keyout",
         f"{base}.key", "-out", f"{base}.csr")
-    if signed:
-        key = next(f for f in os.listdir(c.data("n1")) if f.startswith("authority-"))
-        signer = ["-CA", f"{c.data('n1')}/authorities.pem", "-CAkey", f"{c.data('n1')}/{key}", "-CAcreateserial",
-                  "-CAserial", f"{base}.srl"]
-    else:
-        signer = ["-signkey", f"{base}.key"]
-    run("x509", "-req", "-in", f"{base}.csr", *signer, "-days", str(days), "-extfile", f"{base}.ext", "-out", f"{base}.crt")
+    run("x509", "-req", "-in", f"{base}.csr", "-signkey", f"{base}.key", "-extfile", f"{base}.ext", "-out", f"{base}.crt")
     return f"{base}.crt", f"{base}.key"
 
 
@@ -350,12 +344,7 @@ def strange_certificates(c):
                 tls.recv(1)
         except OSError:
             pass
-    ended = certificate(c, "ended", 0, True)
-    time.sleep(1.1)
-    shown(ended)
-    says(c, "n1", "certificate has expired")
-    check("a certificate that has ended is refused and told why")
-    shown(certificate(c, "own", 30, False))
+    shown(certificate(c, "own"))
     says(c, "n1", "self-signed")
     check("a certificate that nobody signed is refused and told why")
     check("and the node lives", put(c, "n1", "unimpressed") in (200, 201))

@@ -160,6 +160,24 @@ private final class ErrorCollector: ChannelInboundHandler {
         #expect(pair.clientErrors.errors.first == .refused("sslv3 alert certificate expired"))
     }
 
+    @Test func `ends are checked by the given clock or not at all, and beginnings never`() throws {
+        let authority = try authority()
+        func isAccepted(from: Int64, until: Int64, _ expiry: TLSContext.Expiry) throws -> Bool {
+            let pair = try Pair(
+                TLSContext(
+                    identity: nil, authorities: [authority.certificate], verification: .required, expiry: expiry),
+                TLSContext(
+                    identity: try identity(authority, "n2", from: from, until: until), authorities: [],
+                    verification: .none))
+            try pair.carry()
+            return pair.clientErrors.established?.authority != nil
+        }
+        #expect(try isAccepted(from: now + 600, until: now + 900, .checkedBySystemClock))
+        #expect(try isAccepted(from: 0, until: now - 600, .leftToCaller))
+        #expect(try isAccepted(from: 0, until: now - 600, .checked(by: { now - 900 })))
+        #expect(try !isAccepted(from: 0, until: now + 600, .checked(by: { now + 900 })))
+    }
+
     @Test func whoShowsNoCertificateIsRefusedWhereOneIsWanted() throws {
         let authority = try authority()
         let server = try identity(authority, "n2")

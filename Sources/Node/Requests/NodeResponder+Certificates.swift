@@ -4,7 +4,6 @@ import Consensus
 import Endpoints
 import Fields
 import Founding
-import Linux
 import Store
 import TLS
 import Topology
@@ -27,12 +26,12 @@ extension NodeResponder {
         try await flowState.installSecret(state, caller: caller.author)
     }
 
-    /// Starts to replace the signing authority. ``Housekeeping`` completes it.
+    /// Starts to replace the signing authority. ``AuthorityRotation`` completes it.
     func rotateAuthority(days: Int?, by caller: Caller) async throws {
         try await replica.barrier()
         let state = replica.state
         guard state.nodes[replica.id]?.role == .voter, try certificates.signer(state) != nil,
-            var old = state.activeAuthority
+            let active = state.activeAuthority
         else {
             throw Certificates.noKey
         }
@@ -43,30 +42,36 @@ extension NodeResponder {
             throw StoreRefusal.refused(
                 "nodes of version 0.2 end the old authority at once", "upgrade them first, or pass --grace-days 0")
         }
-        // Nodes need time to renew their certificates before the old authority expires.
-        let latest = try Certificate(pem: old.certificate).notAfter - 86_400
-        old.notAfter = min(old.notAfter, latest, wallSeconds() + Int64(days) * 86_400)
+        let now = replica.timeOfDay.now
+        if days > 0 { try Certificates.checkClock(now) }
+        var old = active
         for other in state.authorities.values where other.state != .active {
-            // Certificates are dated back.
-            let made = try Certificate(pem: other.certificate).notBefore
-            let isExposed = days == 0 && state.removed.values.contains { $0.at >= made + Founding.clockSkew }
+            let made = Founding.creation(of: try Certificate(pem: other.certificate))
+            let isExposed =
+                days == 0
+                && state.removed.values.contains { node in
+                    // Older formats don't record what a removed node knew.
+                    state.knownSecrets[node.id]?.authorities.contains(other.fingerprint) ?? (node.at >= made)
+                }
             if other.state == .trusted, await !isKeyKept(other) || isExposed {
                 // No reachable node has its key, so it can never sign; or a removed node may have it, so it must not.
                 try await submit([.deleteAuthority(other.fingerprint)], by: caller)
                 continue
             }
-            // A rotation that waits for clients can be brought forward. Once it is due, putting the old authority could undo it.
-            if other.state == .trusted, let due = state.activeAuthority?.notAfter, old.notAfter < due,
-                due > wallSeconds() + Founding.clockSkew
-            {
-                return try await submit([.putAuthority(old)], by: caller)
+            // A rotation that waits for clients can be brought forward. If the leader has just advanced it, storing both
+            // records takes it back by that step. The old one alone would undo it.
+            old.notAfter = try AuthorityRotation.end(of: active, graceDays: days, creation: made, now: now)
+            if other.state == .trusted, old.notAfter < active.notAfter {
+                return try await submit([.putAuthority(old), .putAuthority(other)], by: caller)
             }
             throw StoreRefusal.refused(
                 "authority \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
                 "selvage cluster certs shows what it waits for")
         }
-        let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "")
-        try Founding.write(authority, context.configuration.directory)
+        let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "", now: now)
+        old.notAfter = try AuthorityRotation.end(
+            of: active, graceDays: days, creation: Founding.creation(of: authority.certificate), now: now)
+        try await certificates.keep(authority)
         try await submit(
             [
                 .putAuthority(old),
@@ -102,7 +107,8 @@ extension NodeResponder {
         let certificate: Certificate
         do {
             certificate = try certificates.sign(
-                CertificateRequest(pem: request.certificateRequest), client: client, days: request.days ?? 365, state)
+                CertificateRequest(pem: request.certificateRequest), client: client, days: request.days ?? 365, state,
+                now: replica.timeOfDay.now)
         } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
         // Until an upgrade is finished, the cluster can't store records.
         if state.format >= Transaction.callerFormat {

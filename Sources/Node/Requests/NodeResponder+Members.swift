@@ -4,7 +4,6 @@ import Consensus
 import Endpoints
 import Fields
 import Founding
-import Linux
 import Store
 import TLS
 import Topology
@@ -14,6 +13,8 @@ import Wire
 extension NodeResponder {
     /// Longest time that a removal waits for the change of the members.
     private static let memberPatience = Duration.seconds(10)
+    /// Time that a token can have left, seconds: a week, and an hour for differences of clocks.
+    private static let longestTokenSeconds: Int64 = 7 * 86_400 + 3600
 
     func makeToken(_ request: TokenRequest, by caller: Caller) async throws -> TokenAnswer {
         // Just after the cluster was founded, the authority may not be in the state yet: wait for up to 5 s.
@@ -23,10 +24,11 @@ extension NodeResponder {
             throw StoreRefusal.refused("the cluster has no authority yet", "try again in a moment")
         }
         let role: NodeRecord.Role? = request.role == "voter" ? .voter : request.role == "learner" ? .learner : nil
-        let secret = Cryptography.random(24)
+        let now = replica.timeOfDay.now
+        let secret = Founding.Token.makeSecret(now: now)
         let token = JoinToken(
             id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
-            expires: wallSeconds() + Int64(request.seconds ?? 3600), role: role)
+            expires: now + Int64(request.seconds ?? 3600), role: role)
         try await submit([.putToken(token)], by: caller)
         log("token \(token.id) was created by \(caller.author)")
         // The token names up to three voters, which can sign: one may be down when the token is used.
@@ -68,7 +70,13 @@ extension NodeResponder {
         guard let token = replica.state.tokens[request.token],
             Cryptography.areEqual(token.secretHash, Cryptography.sha256(secret))
         else { throw refuse("is none of this cluster") }
-        guard token.expires >= wallSeconds() else { throw refuse("ended \(wallSeconds() - token.expires) s ago") }
+        let now = replica.timeOfDay.now
+        let clocks = context.alarms.first(.clock).map { " (\($0.cause))" } ?? ""
+        guard token.expires >= now else { throw refuse("ended \(now - token.expires) s ago\(clocks)") }
+        guard token.expires - now <= Self.longestTokenSeconds else {
+            throw refuse(
+                "was made by another clock: it ends at \(rfc3339(token.expires)), and \(name) has \(rfc3339(now))")
+        }
         if let user = token.usedBy, user != NodeID(id) {
             throw refuse("was used already, by node \(replica.state.nodes[user]?.name ?? user.description)")
         }
@@ -81,7 +89,7 @@ extension NodeResponder {
         let certificate: Certificate
         do {
             certificate = try certificates.sign(
-                CertificateRequest(pem: request.certificateRequest), for: record, replica.state)
+                CertificateRequest(pem: request.certificateRequest), for: record, replica.state, now: now)
         } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",

@@ -42,6 +42,8 @@ enum PeerMethod: UInt8 {
     case vitalInterfaces = 20
     /// Give a closed interface back to the host: its name -> JSON of ``ReleaseOutcome``.
     case release = 21
+    /// The host's time of day, seconds since the Unix epoch: empty, or the requester's -> 8 bytes.
+    case clock = 31
     /// How the node is connected, and which of its uplinks work: empty -> JSON of ``Standing``.
     case standing = 70
 }
@@ -60,7 +62,9 @@ extension NodeResponder {
                 throw StoreRefusal.refused("node \(node) is none of this cluster", "let it join")
             }
             let request = CertificateRequest(pem: String(decoding: bytes, as: UTF8.self))
-            return Array(try certificates.sign(request, for: record, replica.state).pem().utf8)
+            let certificate = try certificates.sign(request, for: record, replica.state, now: replica.timeOfDay.now)
+            return Array(try certificate.pem().utf8)
+        case .clock: return context.clocks.answer(bytes, from: node)
         case .authorityKey:
             // Any voter may have to sign. Other nodes never get the key.
             guard replica.state.nodes[node]?.role == .voter else {

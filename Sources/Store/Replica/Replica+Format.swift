@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
-import Linux
 import Topology
 
 /// Keeps commands out of the log that some member doesn't know: that member would have to stop.
@@ -27,11 +26,16 @@ extension Replica {
         _ session: Transaction.SessionID, _ preconditions: [Transaction.Precondition],
         _ operations: [Transaction.Operation], caller: String?
     ) -> Transaction {
-        var transaction = Transaction(
-            session: session, time: wallSeconds(), preconditions: preconditions, operations: operations)
+        let now = timeOfDay.now
         let known = withState { [id] state in
-            (format: state.format, caller: caller ?? "node \(state.nodes[id]?.name ?? id.description)")
+            (
+                command: state.dated(operations, now: now), format: state.format,
+                caller: caller ?? "node \(state.nodes[id]?.name ?? id.description)"
+            )
         }
+        var transaction = Transaction(
+            session: session, time: known.command.time, preconditions: preconditions,
+            operations: known.command.operations)
         transaction.setCaller(known.caller, clusterFormat: known.format)
         return transaction
     }

@@ -95,6 +95,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     // Accessible from all threads.
     package let alarms: AlarmBoard
+    package var timeOfDay: ClusterClock { transport.clock }
     let serials = Mutex(Serials())
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
@@ -284,10 +285,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         loop.execute { [self] in transport.credentials = credentials }
     }
 
-    /// Closes the connections to nodes whose certificates have expired, or whose authority is no longer trusted. Nodes
-    /// that have renewed their certificates connect again.
+    /// Closes the connections to nodes whose certificates have expired and were replaced, or whose authority is no longer
+    /// trusted. Nodes connect again with their current certificates.
     package func closeOutdatedConnections() {
-        loop.execute { [self] in transport.closeOutdated(now: wallSeconds()) }
+        loop.execute { [self] in transport.closeOutdated() }
     }
 
     package func status() async throws -> ReplicaStatus {
@@ -395,6 +396,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         addresses[raft.id] = nil
         voters = Set(state.nodes.values.filter { $0.role == .voter }.map(\.id))
         format = state.format
+        transport.certificates = state.nodes.mapValues(\.certificate)
         // A removed node stays reachable until the consensus has removed it, too: its vote may be needed for that.
         transport.update(
             addresses: addresses, detours: around, down: down, names: names,

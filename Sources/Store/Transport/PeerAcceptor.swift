@@ -57,17 +57,22 @@ final class InboundPeer: ChannelInboundHandler {
             return end(context, "it didn't identify itself")
         }
         self.hello = hello
-        transport.listener.admit(hello, identity) { [self] refusal in
-            guard self.context != nil else { return }
-            var buffer = context.channel.allocator.buffer(capacity: 256)
-            Frame.welcome(.init(refusal: refusal ?? "")).encode(into: &buffer)
-            context.writeAndFlush(NIOAny(buffer), promise: nil)
-            if let refusal { return end(context, refusal) }
-            isKnown = true
-            timer?.cancel()
-            decoder.trust()
-            transport.listener.accepted(self)
+        guard let validity, transport.accepts(validity, of: identity.node) else {
+            return welcome(refusal: CertificateValidity.outdated)
         }
+        transport.listener.admit(hello, identity) { [self] refusal in welcome(refusal: refusal) }
+    }
+
+    private func welcome(refusal: String?) {
+        guard let context else { return }
+        var buffer = context.channel.allocator.buffer(capacity: 256)
+        Frame.welcome(.init(refusal: refusal ?? "")).encode(into: &buffer)
+        context.writeAndFlush(NIOAny(buffer), promise: nil)
+        if let refusal { return end(context, refusal) }
+        isKnown = true
+        timer?.cancel()
+        decoder.trust()
+        transport.listener.accepted(self)
     }
 
     /// Checks whether the other side still answers, within a second.

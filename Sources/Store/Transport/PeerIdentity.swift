@@ -49,6 +49,23 @@ package struct CertificateValidity: Sendable, Equatable {
             serial: certificate.serial, authority: authority.map { hexadecimal($0.fingerprint) } ?? "",
             notAfter: certificate.notAfter)
     }
+
+    /// The reason for refusing a certificate that is outdated.
+    static let outdated =
+        "the certificate has expired, and the node has had a later one: its directory is an old copy; "
+        + "remove the node, wipe its directory and let it join again"
+
+    /// Whether other nodes refuse a node's certificate for its age.
+    ///
+    /// An expiry alone is no reason: the node may have been switched off, or a clock may be wrong, and it needs the
+    /// cluster to get a new certificate. The expiry ends keys that the node has replaced, such as those in old backups.
+    /// No renewal by the same authority ends earlier, so the ends tell which of two certificates is the later one.
+    ///
+    /// - Parameter record: the node's certificate according to the cluster's state, which may be behind.
+    package func isOutdated(by record: CertificateRecord?, now: Int64) -> Bool {
+        guard let record else { return false }
+        return notAfter < now && record.authority == authority && record.notAfter > notAfter
+    }
 }
 
 /// The TLS contexts of a node. They are replaced when certificates change.
@@ -60,17 +77,14 @@ package struct PeerCredentials: Sendable {
     /// Fingerprints of the trusted authorities, in hexadecimal.
     private let fingerprints: Set<String>
 
-    /// Whether a handshake would still accept a certificate.
-    func accepts(_ certificate: CertificateValidity, now: Int64) -> Bool {
-        certificate.notAfter >= now && fingerprints.contains(certificate.authority)
-    }
+    func trusts(_ fingerprint: String) -> Bool { fingerprints.contains(fingerprint) }
 
     /// Creates the contexts from the node's own certificate and the trusted authorities.
     package init(certificate: Certificate, key: PrivateKey, authorities: [Certificate]) throws(TLSError) {
         fingerprints = Set(authorities.map { hexadecimal($0.fingerprint) })
         client = try TLSContext(
-            identity: (certificate, key), authorities: authorities, verification: .required)
+            identity: (certificate, key), authorities: authorities, verification: .required, expiry: .leftToCaller)
         server = try TLSContext(
-            identity: (certificate, key), authorities: authorities, verification: .required)
+            identity: (certificate, key), authorities: authorities, verification: .required, expiry: .leftToCaller)
     }
 }

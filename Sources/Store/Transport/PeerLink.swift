@@ -185,13 +185,13 @@ final class PeerLink {
         }
     }
 
+    fileprivate func accepts(_ certificate: CertificateValidity) -> Bool { transport.accepts(certificate, of: id) }
+
     /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to
     /// send.
-    func closeOutdated(now: Int64) {
+    func closeOutdated() {
         for index in lanes.indices where lanes[index].isReady {
-            guard let validity = lanes[index].validity, !transport.credentials.accepts(validity, now: now) else {
-                continue
-            }
+            guard let validity = lanes[index].validity, !accepts(validity) else { continue }
             fail(index, lanes[index].generation, "the certificate of this connection has ended")
             retryNow()
         }
@@ -244,6 +244,10 @@ private final class LinkHandler: ChannelInboundHandler {
             return context.close(promise: nil)
         }
         validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
+        guard let validity, link.accepts(validity) else {
+            failure = CertificateValidity.outdated
+            return context.close(promise: nil)
+        }
         var buffer = context.channel.allocator.buffer(capacity: 256)
         hello.encode(into: &buffer)
         context.writeAndFlush(NIOAny(buffer), promise: nil)

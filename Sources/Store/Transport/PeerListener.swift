@@ -166,9 +166,10 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     }
 
     /// Closes the connections whose certificates a handshake would refuse by now.
-    func closeOutdated(now: Int64) {
+    func closeOutdated() {
         for peer in inbound.values {
-            guard let validity = peer.validity, !transport.credentials.accepts(validity, now: now) else { continue }
+            guard let validity = peer.validity, let node = peer.hello?.from else { continue }
+            if transport.accepts(validity, of: node) { continue }
             // A member has a newer certificate, and connects again.
             peer.supersede()
         }

@@ -28,6 +28,9 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     /// The address at which other nodes reach this one.
     var ownAddress = ""
     var credentials: PeerCredentials
+    /// The certificate of each node according to the state.
+    var certificates: [NodeID: CertificateRecord] = [:]
+    let clock = ClusterClock()
     var counters = TransportCounters()
     let log: @Sendable (String) -> Void
 
@@ -108,9 +111,14 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     }
 
     /// See ``Replica/closeOutdatedConnections()``.
-    func closeOutdated(now: Int64) {
-        listener.closeOutdated(now: now)
-        for link in links.values { link.closeOutdated(now: now) }
+    func closeOutdated() {
+        listener.closeOutdated()
+        for link in links.values { link.closeOutdated() }
+    }
+
+    /// Whether a node's verified certificate still counts.
+    func accepts(_ certificate: CertificateValidity, of id: NodeID) -> Bool {
+        credentials.trusts(certificate.authority) && !certificate.isOutdated(by: certificates[id], now: clock.now)
     }
 
     /// The address for the next attempt to reach a node. Attempts alternate between the substitute, if there is one, and the

@@ -33,7 +33,7 @@ sys.path.insert(0, str(HERE.parent.parent / "Cluster"))
 from cluster import Cluster, Refused, wait_for  # noqa: E402
 from released import isolate, rows_known, start  # noqa: E402
 
-# Nodes do not start with an expired certificate: this one holds until its authority ends, ten years after the files were written.
+# Releases up to 0.3.0 do not start with an expired certificate: this one holds until its authority ends, ten years after the files were written.
 TEN_YEARS = str(3650 * 86400)
 # Formats by kind of object, see Sources/Topology/Frozen. The number of a kind is its code in the database.
 # Ports that a manifest binds have format 14. The files of 0.2.0 have the same ports in formats 7 to 12.
