@@ -266,6 +266,13 @@ let package = Package(
                 "Machines", "Neutron", "Linux", .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ]),
+        tests(
+            "HTTP",
+            [
+                "TLS", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOEmbedded", package: "swift-nio"),
+            ]),
         tests("Command", ["Endpoints", "API"]),
         tests("Node", ["Agent", "Wire", "Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
         tests(

@@ -58,8 +58,8 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var later = CircularBuffer<Input>(initialCapacity: 1)
     private var isTakingLater = false
     private var isReadOwed = false
-    /// The time of the last input or output.
-    private var lastActive = NIODeadline.now()
+    /// The time of the last input or output, by the event loop's clock.
+    private var lastActive = NIODeadline.distantPast
     private var idleTimer: Scheduled<Void>?
     /// Idle time after which the connection is closed.
     private static let idleTime = TimeAmount.seconds(60)
@@ -90,7 +90,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var isAnswering: Bool { if case .answering = state { true } else { false } }
 
     private func receive(_ input: Input, _ context: ChannelHandlerContext) {
-        lastActive = .now()
+        lastActive = context.eventLoop.now
         if case .closed = input, isAnswering, later.isEmpty {
             isLast = true
         } else if isAnswering || !later.isEmpty {
@@ -264,7 +264,7 @@ final class HTTPConnection: ChannelDuplexHandler {
         }
         return written.futureResult.always { [bound = NIOLoopBound(self, eventLoop: context.eventLoop)] _ in
             bound.value.unsent -= 1
-            bound.value.lastActive = .now()
+            bound.value.lastActive = bound.eventLoop.now
         }
     }
 
@@ -274,7 +274,8 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     /// Writes the last bytes of a response.
     private func finish(_ bytes: ByteBuffer, _ context: ChannelHandlerContext, isEarly: Bool = false) {
-        (lastActive, isStreaming) = (.now(), false)
+        lastActive = context.eventLoop.now
+        isStreaming = false
         if isLast {
             closeWhenWritten(bytes, context, isEarly: isEarly)
         } else {
@@ -303,6 +304,7 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     func handlerAdded(context: ChannelHandlerContext) {
         client.origin = HTTPClient.origin(of: context.channel)
+        lastActive = context.eventLoop.now
         closeIfIdle(context)
     }
 
@@ -310,9 +312,9 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     /// A client that waits for its response isn't idle, but one that doesn't read it is.
     private func closeIfIdle(_ context: ChannelHandlerContext) {
-        if isAnswering, unsent == 0 { lastActive = .now() }
+        if isAnswering, unsent == 0 { lastActive = context.eventLoop.now }
         let due = lastActive + HTTPConnection.idleTime
-        guard due > .now() else { return context.close(promise: nil) }
+        guard due > context.eventLoop.now else { return context.close(promise: nil) }
         idleTimer = context.eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.closeIfIdle(context) }
     }
 

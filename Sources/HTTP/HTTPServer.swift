@@ -74,7 +74,7 @@ package final class HTTPServer: Sendable {
         }
     }
 
-    private static var headerLimits: NIOHTTPDecoderLimitConfiguration {
+    static var headerLimits: NIOHTTPDecoderLimitConfiguration {
         var limits = NIOHTTPDecoderLimitConfiguration()
         (limits.maxHeaderFieldSize, limits.maxHeaderListSize, limits.maxHeaderFieldCount) = (16 << 10, 32 << 10, 100)
         return limits
