@@ -28,7 +28,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster mishaps package upgrade operation integrations deb examples kernel guests bench fuzz install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -44,7 +44,7 @@ test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluste
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and upgrades from all releases: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples mishaps package floors unit kernel guests upgrade operation integrations fuzz
+	$(MAKE) DEPTH=full lint build sim cluster examples mishaps package floors unit kernel guests upgrade operation integrations fuzz races
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -93,6 +93,8 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
+	/usr/bin/python3 Tests/Cluster/blocking.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
@@ -140,6 +142,9 @@ fuzz: setup-build    ## any bytes into any parser, for FUZZ_SECONDS (60)
 	SWIFT_BACKTRACE=enable=no .build-fuzz/release/selvage-fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=4096 \
 		-artifact_prefix=.build-fuzz/ .build-fuzz/corpus Tests/Fuzz/Corpus
 
+races: setup-build   ## the unit tests of Store, FlowState and Node under ThreadSanitizer; ONLY=NAME for others
+	Tests/Races/run.sh .build-races '$(or $(ONLY),^(Store|FlowState|Node)Tests\.)'
+
 deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
 	@.ci/setup deb
 	@rm -f .build/deb/*.deb
@@ -166,7 +171,7 @@ uninstall:           ## remove what install made, except /etc/selvage; a node's 
 
 clean:               ## remove what was built
 	swift package clean
-	rm -rf .build .build-fuzz bench.json
+	rm -rf .build .build-fuzz .build-races bench.json
 
 setup-build:
 	@.ci/setup build

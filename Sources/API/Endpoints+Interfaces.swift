@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Datapath
 import Endpoints
 import Fields
 import HTTP
@@ -51,7 +52,13 @@ struct InterfaceEndpoints {
         ) { [node] call in
             let place = try place(call)
             let request = try InterfaceRequest(checking: call.json, as: place.interface)
-            if request.keep == 0 { try? RouteNetlink().setAlias(place.interface, PortCollector.alias) }
+            if request.keep == 0 {
+                await node.hostThread.run {
+                    _ = DroppedErrors.unlessGone("an interface isn't marked, so its port is collected") {
+                        try RouteNetlink().setAlias(place.interface, PortCollector.alias)
+                    }
+                }
+            }
             let (old, port) = try await node.edit(for: call) {
                 ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
             }
@@ -69,6 +76,7 @@ struct InterfaceEndpoints {
         ) { [node] call in
             let place = try place(call)
             if let port = try await node.edit(for: call, { $0.release(place) }), port.concernsLegs {
+                // The port is gone in any case. The node retries, and reports what fails.
                 try? await node.updateLeg(in: port.path.device)
             }
             return .empty
@@ -97,7 +105,9 @@ extension NodeInterface {
             }
         } catch {
             let place = HostInterface(host: name, interface: settings.interface)
-            try? await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
+            do {
+                try await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
+            } catch { DroppedErrors.note("a port that doesn't work stays connected", error) }
             throw error
         }
         return settings

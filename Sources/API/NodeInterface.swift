@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fields
+import Linux
 import Store
 import Topology
 
@@ -9,6 +10,8 @@ package protocol NodeInterface: ReplicatedNode {
     var name: String { get }
     var reports: any ReportSource { get }
     var refusals: RefusalLog { get }
+    /// Runs calls of the kernel that block, such as those that make interfaces.
+    var hostThread: SerialThread { get }
 
     /// Sends an encoded ``NodeQuestion`` to the node of another host, and returns its response.
     func forward(_ question: [UInt8], to host: String) async throws -> [UInt8]

@@ -71,7 +71,7 @@ extension Agent {
             control.boundary.unbind(where: names.contains)
         }
         for (path, number) in leaving {
-            try? datapath.removePort(number)
+            removePort(number)
             control.numbers[path] = nil
             control.interfaces[path] = nil
             changed.append(path)
@@ -118,6 +118,7 @@ extension Agent {
     /// Unbinds the ports that moved to another host ``AgentLimits/lingerNanoseconds`` ago.
     ///
     /// - Returns: when to call again, monotonic nanoseconds; `nil` when there are none left.
+    @available(*, noasync)
     package func endLingering() -> UInt64? {
         control.withLock { control in
             guard let first = control.lingering.values.min() else { return nil }

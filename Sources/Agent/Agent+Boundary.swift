@@ -9,6 +9,7 @@ import Wire
 /// The host's boundary: the sources of tunnel packets, the interfaces that stay closed, and those that the host needs.
 extension Agent {
     /// Puts new facts about the cluster's nodes in force. Call this before the first topology, too.
+    @available(*, noasync)
     package func setCluster(_ view: ClusterView) {
         control.withLock { control in
             let old = exchange(&control.cluster, with: view)
@@ -24,6 +25,7 @@ extension Agent {
     package var vitalInterfaces: [String: String] { vital.withLock { $0.reasons } }
 
     /// The interfaces that are closed to the host, each with the port that had it last, or an empty text.
+    @available(*, noasync)
     package func closedInterfaces() -> [String: String] { control.withLock { $0.boundary.closed } }
 
     /// Rules of the boundary that aren't in force.
@@ -32,6 +34,7 @@ extension Agent {
     /// Tunnel packets that were dropped because their source is no host of the cluster.
     ///
     /// - Parameter statistics: has those that the datapath itself dropped.
+    @available(*, noasync)
     package func strangers(_ statistics: DatapathStatistics) -> UInt64 {
         statistics.strangers &+ control.withLock { $0.boundary.strangers }
     }
@@ -39,6 +42,7 @@ extension Agent {
     /// Gives a closed interface back to the host. Returns false if it wasn't closed.
     ///
     /// - Throws: a ``Problem`` if a port has the interface, or if there is no such interface.
+    @available(*, noasync)
     package func release(interface: String) throws -> Bool {
         try control.withLock { control in
             if let path = control.interfaces.first(where: { $0.value == interface })?.key {

@@ -31,7 +31,7 @@ extension Agent {
         }
         var changed: Set<Mirror.Target> = []
         for (target, port) in control.collectors where wanted[target] != port.specification {
-            try? datapath.removePort(port.number)
+            removePort(port.number)
             control.collectors[target] = nil
             changed.insert(target)
         }

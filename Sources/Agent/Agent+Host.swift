@@ -11,6 +11,7 @@ extension Agent {
     ///
     /// - Parameter linksChanged: whether interfaces or addresses may have changed since the last call.
     /// - Returns: reports for operators.
+    @available(*, noasync)
     package func followHost(linksChanged: Bool) -> [HostReport] {
         control.withLock { control in
             var damage = datapath.repair(linksChanged: linksChanged)
@@ -49,12 +50,12 @@ extension Agent {
         }
         for (target, port) in control.collectors where damage.lostPorts.contains(port.number) {
             control.collectors[target] = nil
-            try? datapath.removePort(port.number)
+            removePort(port.number)
         }
         let tunnels = control.tunnels.filter { damage.lostPorts.contains($0.value) }
         for end in tunnels.keys { control.tunnels[end] = nil }
         // The kernel has one port for each encapsulation, which all tunnel ends share.
-        for number in Set(tunnels.values) { try? datapath.removePort(number) }
+        for number in Set(tunnels.values) { removePort(number) }
         return !tunnels.isEmpty
     }
 }

@@ -11,8 +11,7 @@ import Wire
 extension Agent {
     /// The host of a member's port; `nil` if no single host is known.
     package func host(of member: PoolMember, behind router: DevicePath) -> String? {
-        let fabric = control.withLock { $0.fabric }
-        return fabric.host(ofMember: member.address, behind: router, state)
+        fabric.host(ofMember: member.address, behind: router, state)
     }
 
     /// The host of a member's port, if it is one of `hosts`.
@@ -32,6 +31,6 @@ extension Agent {
             && host(of: member, behind: router, among: lost) == nil
     }
 
-    /// Ports that belong on this host and aren't bound.
-    package var unboundPorts: Set<PortPath> { control.withLock { Set($0.problems.keys) } }
+    /// Ports that belong on this host and aren't bound. Doesn't block.
+    package var unboundPorts: Set<PortPath> { published.withLock { $0.unbound } }
 }

@@ -18,7 +18,9 @@ extension Agent {
     ///
     /// - Returns: tags of the ports whose meters came or went.
     func reconcileMeters(_ control: inout Control) -> Set<Tag> {
-        for meter in control.staleMeters { try? datapath.removeMeter(meter) }
+        for meter in control.staleMeters {
+            DroppedErrors.unlessGone("a meter stays in the datapath") { try datapath.removeMeter(meter) }
+        }
         control.staleMeters = []
         control.meterProblem = nil
         var wanted: [MeterUse: MeterSpecification] = [:]

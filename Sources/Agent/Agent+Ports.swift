@@ -22,6 +22,7 @@ extension Agent {
     }
 
     /// The current demands. They count as requested from now on.
+    @available(*, noasync)
     package func takePortDemand() -> [PortDemand] {
         let wanted = state.withPorts { $0.takeWanted() }
         if wanted.isEmpty { return [] }
@@ -68,6 +69,7 @@ extension Agent {
     /// Stops using idle blocks and returns them by pool, so that the cluster can take them back.
     ///
     /// - Parameter isScarce: whether all useful blocks of a pool are taken. Then idle blocks are returned sooner.
+    @available(*, noasync)
     package func takeIdlePorts(
         isScarce: (_ pool: String, _ blocks: Range<UInt32>) -> Bool
     ) -> [(pool: String, blocks: [UInt32])] {

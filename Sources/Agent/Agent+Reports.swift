@@ -11,18 +11,22 @@ import Wire
 
 /// Answers to queries of tools.
 extension Agent {
+    @available(*, noasync)
     package func flows() -> [FlowReport] {
         ask { PacketThread.Message.report($0) }.flatMap(\.self)
     }
 
     /// Whether a flow would be decided differently now. Then it is wrong, or about to be replaced.
+    @available(*, noasync)
     package func isStale(_ flow: FlowReport) -> Bool {
         ask { PacketThread.Message.check(flow.id, $0) }.contains(true)
     }
 
+    @available(*, noasync)
     package func counters() -> AgentTotals { AgentTotals(threads: ask { PacketThread.Message.count($0) }) }
 
     /// Packets and bytes that each rule matched on this host.
+    @available(*, noasync)
     package func rules() -> [RuleReport] {
         var sums: [RuleName: (packets: UInt64, bytes: UInt64)] = [:]
         for report in ask({ PacketThread.Message.rules($0) }).joined() {
@@ -34,6 +38,7 @@ extension Agent {
     }
 
     /// The datapath's ports, with the virtual ports that are bound to them.
+    @available(*, noasync)
     package func ports() throws -> [PortReport] {
         let bound = control.withLock { control in
             Dictionary(control.numbers.map { ($0.value, $0.key) }, uniquingKeysWith: { a, _ in a })
@@ -41,6 +46,7 @@ extension Agent {
         return try datapath.ports().map { PortReport(status: $0, bound: bound[$0.number]) }
     }
 
+    @available(*, noasync)
     package func bindings() -> [BindingReport] {
         control.withLock { control in
             control.topology.ports.bound(to: host).flatMap { interface, paths in
@@ -74,6 +80,7 @@ extension Agent {
     /// Simulates a packet as if it had arrived at a port of this host, and records each step. Nothing is sent.
     ///
     /// - Returns: `nil` if the topology has no such port.
+    @available(*, noasync)
     package func trace(_ frame: [UInt8], at path: PortPath) -> Verdict? {
         let fabric = control.withLock { $0.fabric }
         guard let port = fabric.port(path) else { return nil }

@@ -10,23 +10,21 @@ import Wire
 extension Agent {
     /// Local ports that carry traffic for their segments now, each with the working ports of its segment.
     package func carryingPorts() -> [PortPath: Set<PortPath>] {
-        let fabric = control.withLock { $0.fabric }
-        return fabric.carrying(state)
+        fabric.carrying(state)
     }
 
     /// Local ports of segments, each with all ports of its segment, the preferred one first.
-    package func localSegments() -> [PortPath: [PortPath]] { control.withLock { $0.fabric }.localSegments }
+    package func localSegments() -> [PortPath: [PortPath]] { fabric.localSegments }
 
     /// The VLAN tags with which a port sends its claims.
-    package func claimTags(at path: PortPath) -> [UInt16] { control.withLock { $0.fabric }.claimTags(at: path) }
+    package func claimTags(at path: PortPath) -> [UInt16] { fabric.claimTags(at: path) }
 
     /// Whether a host answers on any tunnel.
     package func canReach(host: String) -> Bool { state.canReach(.host(host)) }
 
     /// Whether any port of a port's segment carries traffic.
     package func isCarried(segmentOf path: PortPath) -> Bool {
-        let fabric = control.withLock { $0.fabric }
-        return fabric.isCarried(segmentOf: path, state)
+        fabric.isCarried(segmentOf: path, state)
     }
 
     /// Maximum number of stations to announce. Switches outside learn the others when they send.
@@ -39,7 +37,7 @@ extension Agent {
     /// the port where they last saw a station. Like hypervisors for a machine that moved, it sends RARP requests (RFC 903) in the stations'
     /// names.
     package func announceStations(at path: PortPath) async {
-        let fabric = control.withLock { $0.fabric }
+        let fabric = self.fabric
         let learned = state.stations(of: .bridge(path.device))
         var frames: [[UInt8]] = []
         for (vlan, mac) in fabric.stations(beyond: path, learned: learned, state).prefix(Self.mostAnnounced) {

@@ -14,7 +14,8 @@ import Wire
 /// Forwarding engine of one host. It binds virtual ports to interfaces, gives each new topology to the packet threads, and answers queries
 /// of tools.
 ///
-/// Its methods block for the duration of datapath calls. Call them from a thread of their own, never from a packet thread.
+/// Methods that are marked `noasync` wait for the datapath, for packet threads, or for a topology to be compiled. Call
+/// them from a thread of their own, never from a task or a packet thread.
 package final class Agent: Sendable {
     /// The host's name in the topology.
     package let host: String
@@ -66,6 +67,8 @@ package final class Agent: Sendable {
     }
 
     let control: Mutex<Control>
+    /// The state when the packet threads got their last epoch, for readers that can't wait for `control`.
+    let published: Mutex<(topology: Topology, fabric: Fabric, unbound: Set<PortPath>)>
     /// A copy of the boundary's, for readers that can't wait for `control`.
     let vital = Mutex(VitalInterfaces())
     /// Readable when ``followHost(linksChanged:)`` may have something to repair.
@@ -105,6 +108,7 @@ package final class Agent: Sendable {
         machines = MachineNotes(onNews: onMachines)
         routeWorker = try SerialThread("sel-routes")
         control = Mutex(Control(fabric: Fabric(Topology(), localHost: host), boundary: boundary))
+        published = Mutex((Topology(), Fabric(Topology(), localHost: host), []))
         repairTriggers = datapath.repairTriggers + [boundary.trigger]
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
@@ -143,6 +147,7 @@ package final class Agent: Sendable {
         followRoutes()
     }
 
+    @available(*, noasync)
     package func setReplication(_ replication: FlowReplication, peers: [String: PeerID]) {
         control.withLock { control in
             guard control.replication !== replication || control.peers != peers else { return }
@@ -173,6 +178,7 @@ package final class Agent: Sendable {
 
     /// Removes the flows of ports of this host when it stops, because other hosts take over for them. The datapath keeps their
     /// interfaces, and so keeps their frames from the host.
+    @available(*, noasync)
     package func close(_ ports: Set<PortPath>) {
         if ports.isEmpty { return }
         let adopted = control.withLock { control in
@@ -183,6 +189,7 @@ package final class Agent: Sendable {
     }
 
     /// The reason why a port that belongs on this host isn't bound; `nil` if it is.
+    @available(*, noasync)
     package func problem(of path: PortPath) -> String? { control.withLock { $0.problems[path] } }
 
     /// Announces to the other hosts that this one stops. Its tunnels may still forward.
@@ -196,7 +203,11 @@ package final class Agent: Sendable {
         datapath.stop()
     }
 
-    package var topology: Topology { control.withLock { $0.topology } }
+    /// The topology in force. Doesn't block.
+    package var topology: Topology { published.withLock { $0.topology } }
+
+    /// The tables in force. Doesn't block.
+    var fabric: Fabric { published.withLock { $0.fabric } }
 
     /// Puts a topology in force: binds and unbinds ports, and re-evaluates every flow that the change concerns.
     ///
@@ -204,6 +215,7 @@ package final class Agent: Sendable {
     /// datapath.
     ///
     /// - Parameter beforePorts: called when the topology is compiled, before any port is opened.
+    @available(*, noasync)
     package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
         var endings: Set<Ending> = []
         var addresses: Set<RouterAddress> = []
@@ -340,13 +352,19 @@ package final class Agent: Sendable {
         let bound = Set(control.numbers.keys.map(\.description))
         control.boundary.unbind { !bound.contains($0) }
         let wanted = Set(control.numbers.values).union(control.tunnels.values)
-        for port in (try? datapath.ports()) ?? [] where !wanted.contains(port.number) {
-            try? datapath.removePort(port.number)
+        let ports = DroppedErrors.attempt("ports of an earlier run stay in the datapath") { try datapath.ports() }
+        for port in ports ?? [] where !wanted.contains(port.number) { removePort(port.number) }
+        let inherited = DroppedErrors.attempt("flows of an earlier run go on forwarding") {
+            try datapath.inheritedFlows()
         }
-        if let inherited = try? datapath.inheritedFlows(), !inherited.isEmpty {
+        if let inherited, !inherited.isEmpty {
             control.threads.first?.post(.inherit(inherited))
             datapath.wake()
         }
+    }
+
+    func removePort(_ number: PortNumber) {
+        DroppedErrors.unlessGone("a port stays in the datapath") { try datapath.removePort(number) }
     }
 
     /// Adds and removes tunnel ports of the datapath. Returns whether any changed.
@@ -374,7 +392,7 @@ package final class Agent: Sendable {
         for (end, number) in control.tunnels where wanted[end] == nil {
             control.tunnels[end] = nil
             // The kernel has one port for each encapsulation, which all tunnel ends share.
-            if !control.tunnels.values.contains(number) { try? datapath.removePort(number) }
+            if !control.tunnels.values.contains(number) { removePort(number) }
         }
         if control.tunnels == before { return false }
         limitTunnelSources(&control)
@@ -394,6 +412,8 @@ package final class Agent: Sendable {
             replication: control.replication, recorder: recorder, machines: machines, peers: control.peers,
             after: control.epoch)
         control.epoch = epoch
+        // The old tables are freed outside the lock.
+        _ = published.withLock { exchange(&$0, with: (control.topology, control.fabric, Set(control.problems.keys))) }
         prober.setPaths(control.topology, host: host, ports: control.tunnels)
         let replies = control.threads.map { thread in
             let reply = Reply<Bool>()

@@ -21,7 +21,7 @@ struct ClusterCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Init.self, Token.self, Join.self, List.self, Status.self, Promote.self, Demote.self, Remove.self,
-            Transfer.self, Upgrade.self, SnapshotCommand.self, Recover.self, Certs.self, Keys.self,
+            Transfer.self, Upgrade.self, SnapshotCommand.self, Recover.self, Renumber.self, Certs.self, Keys.self,
         ])
 
     struct List: ReportingCommand {

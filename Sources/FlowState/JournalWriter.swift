@@ -193,8 +193,12 @@ package final class JournalWriter: Sendable {
         let journal = try Journal(path: path, now: now, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
         let clock = JournalWriter.clock()
         try journal.loadEnded(table.ended.restore)
+        var damaged = 0
         let count = try journal.load(clock, JournalWriter.uptime()) { rows, age in
-            table.restore(rows, age: age, now: now)
+            if !table.restore(rows, age: age, now: now) { damaged += 1 }
+        }
+        if damaged > 0 {
+            say("warning: flow state: \(damaged) records of \(path) can't be read; other nodes have them")
         }
         if try !journal.isOfBoot(clock.boot) {
             // Times of an earlier boot can't be mixed with those of this one: write all rows again.
@@ -270,14 +274,15 @@ extension StateTable {
         }
     }
 
-    /// Merges a row of an earlier run.
+    /// Merges a row of an earlier run. Returns false if it can't be read.
     ///
     /// - Parameter age: milliseconds since it was written.
-    func restore(_ row: [UInt8], age: UInt64, now: UInt64) {
+    @discardableResult
+    func restore(_ row: [UInt8], age: UInt64, now: UInt64) -> Bool {
         var news: Set<Tag> = []
         var ends: [Int] = []
         let (nanoseconds, overflows) = age.multipliedReportingOverflow(by: 1_000_000)
-        try? read(row, older: overflows ? .max : nanoseconds, now: now, &news, &ends)
+        return (try? read(row, older: overflows ? .max : nanoseconds, now: now, &news, &ends)) != nil
     }
 
     /// Appends the current version of an old row, unless the row was replicated or received after `before`.

@@ -13,8 +13,8 @@ package struct NodeDirectory: Sendable {
 
     package init(_ path: String) { self.path = path }
 
-    /// Identity of a node. It is written when the node is created or recovered. Everything else that changes is in the store.
-    package struct Identity: Codable, Sendable {
+    /// Identity and addresses of a node. Everything else is in the store.
+    package struct Identity: Codable, Sendable, Equatable {
         package var cluster: String
         package var clusterName: String
         /// Node ID, hexadecimal.
@@ -29,8 +29,12 @@ package struct NodeDirectory: Sendable {
         package var tunnelAddress: String?
         /// Whether it founded the cluster, and so proposes the first log entries.
         package var isFounder: Bool
-        /// Peer addresses by node ID, used until the store has the cluster's nodes.
+        /// Peer addresses by node ID, tried besides those in the store.
         package var peers: [String: String]
+        /// New addresses by host that the cluster hasn't stored yet, see ``Renumbering``.
+        package var renumbering: [String: HostAddresses]?
+        /// The node's addresses that the host has had on an interface. The others are those of a NAT.
+        package var localAddresses: [String]?
 
         package var id: NodeID { NodeID(UInt64(node, radix: 16) ?? 0) }
         /// Identity as written in certificates.
@@ -109,7 +113,7 @@ package struct NodeDirectory: Sendable {
         }
     }
 
-    func write(_ identity: Identity) throws {
+    package func write(_ identity: Identity) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         try Files.replace(identityFile, Array(try encoder.encode(identity)) + [10])

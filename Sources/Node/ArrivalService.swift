@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Datapath
 import Endpoints
 import Machines
 import Store
@@ -27,6 +28,7 @@ final class ArrivalService: NodeService {
                     try await move(path, to: place)
                     arrived[path] = nil
                 } catch {
+                    if !(error is StoreRefusal) { DroppedErrors.note("a port doesn't follow its machine", error) }
                     try? await Task.sleep(for: .milliseconds(200))
                     news.continuation.yield()
                 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Datapath
 import FoundationEssentials
 import Founding
 import Gossip
@@ -43,8 +44,12 @@ final class BoundaryService: NodeService {
 
     func restore() {
         let text = shortText(of: file, atMost: 1 << 20)
-        let stored = text.flatMap { try? JSONDecoder().decode([String: String].self, from: Data($0.utf8)) }?
-            .compactMapValues { IPv4Address($0) }
+        let stored = text.flatMap { text in
+            DroppedErrors.attempt("the addresses of hosts behind NAT are learned again") {
+                try JSONDecoder().decode([String: String].self, from: Data(text.utf8))
+            }
+        }?
+        .compactMapValues { IPv4Address($0) }
         progress.withLock { $0 = Progress(sources: TranslatedSources(stored ?? [:]), stored: stored) }
         update()
     }

@@ -27,7 +27,8 @@ final class CollectorService: NodeService {
                 linksChanged.exchange(false, ordering: .relaxed) || topology.revision != revision || collector.isWaiting
             else { continue }
             revision = topology.revision
-            let missing = missing(topology.ports(on: context.name, where: { $0.keep != nil }))
+            let ports = topology.ports(on: context.name, where: { $0.keep != nil })
+            let missing = ports.isEmpty ? [:] : await context.hostThread.run { [self] in self.missing(ports) }
             var problem: String?
             for interface in collector.due(missing: missing, now: Double(monotonicNanoseconds()) / 1e9) {
                 do { try await collect(interface) } catch is StoreRefusal { break } catch {
@@ -61,7 +62,7 @@ final class CollectorService: NodeService {
         }
         // After an unknown outcome the next round finds the port again, or doesn't.
         guard let port = try outcome.get().result else { return }
-        if !Veth.isPresent(interface) { Veth(named: interface)?.remove() }
+        await context.hostThread.run { if !Veth.isPresent(interface) { Veth(named: interface)?.remove() } }
         context.say("released \(port.path): its interface \(interface) is gone")
     }
 }

@@ -11,6 +11,7 @@ import Topology
 final class Follower: NodeService {
     private let agent: Agent
     private let replica: Replica
+    private let identityFile: IdentityFile
     private let takeOverPorts: @Sendable () -> Void
     private let thread: SerialThread
     private let updates: PacedJob
@@ -27,6 +28,7 @@ final class Follower: NodeService {
 
     init(_ context: NodeContext) throws(SystemError) {
         (agent, replica, takeOverPorts) = (context.agent, context.replica, context.takeOverPorts)
+        identityFile = context.identityFile
         thread = try SerialThread("sel-follow")
         updates = try PacedJob(on: thread)
     }
@@ -38,7 +40,7 @@ final class Follower: NodeService {
 
     /// Applies the first topology, on the caller's thread.
     func start() {
-        let topology = replica.state.topology
+        let topology = identityFile.topology(of: replica.state)
         agent.apply(topology, beforePorts: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
@@ -53,7 +55,7 @@ final class Follower: NodeService {
         updates.request { [self] in
             progress.withLock { !$0.waiters.isEmpty }
         } _: { [self] in
-            let topology = replica.state.topology
+            let topology = identityFile.topology(of: replica.state)
             agent.apply(topology.withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision

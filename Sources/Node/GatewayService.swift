@@ -162,7 +162,8 @@ final class GatewayService: NodeService {
 
     /// Passes carriers and MTUs of interfaces to the daemons, and starts daemons whose interface appeared.
     private func look() {
-        guard let links = try? RouteNetlink().links() else { return }
+        let links = DroppedErrors.attempt("carriers of uplinks aren't checked") { try RouteNetlink().links() }
+        guard let links else { return }
         let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
         let mtus = Dictionary(links.map { ($0.name, $0.mtu) }, uniquingKeysWith: { a, _ in a })
         let daemons = running.withLock { $0.daemons }

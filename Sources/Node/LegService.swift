@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Datapath
 import FoundationEssentials
 import Founding
-import Glibc
 import Linux
 import Machines
 import Netlink
@@ -24,19 +24,68 @@ final class LegService: NodeService {
         /// Exists while there are legs.
         var monitor: RuleMonitor?
     }
+    /// Only jobs of `worker` lock it.
     private let installed = Mutex(Installed())
+    /// Waits for `nft`, which may hang.
+    private let worker: SerialThread
+    private let isScheduled = Atomic(false)
+    private let isStopping = Atomic(false)
 
-    init(_ context: NodeContext) { self.context = context }
+    init(_ context: NodeContext) throws {
+        self.context = context
+        worker = try SerialThread("sel-legs")
+    }
 
-    /// Services that listen on a leg's address start after the node.
-    func start() { update() }
+    /// Services that listen on a leg's address start after the node. So it waits for the legs, unless `nft` hangs.
+    func start() throws {
+        let waker = try Waker()
+        updateSoon()
+        worker.add { waker.wake() }
+        waker.wait(until: monotonicNanoseconds() + NFTCommand.slowSeconds * 1_000_000_000)
+    }
 
-    func run() async { while await Beat.next(.seconds(1)) { update() } }
+    func run() async { while await Beat.next(.seconds(1)) { updateSoon() } }
+
+    func withdraw() { isStopping.store(true, ordering: .relaxed) }
+
+    /// Waits for the update in progress. The thread stays, because a late request may still add a job.
+    func stop() {
+        let done = Reply<Bool>()
+        worker.add { done.put(true) }
+        _ = done.take()
+    }
+
+    /// Makes the legs match the topology. Throws if that fails for this bridge.
+    func updateLeg(in bridge: DevicePath) async throws {
+        try await worker.run { [self] in
+            if isStopping.load(ordering: .relaxed) { throw StoreRefusal.stopped("it is shutting down") }
+            if let error = update()[bridge] { throw error }
+        }
+    }
+
+    private func updateSoon() {
+        if isScheduled.exchange(true, ordering: .acquiringAndReleasing) { return }
+        worker.add { [self] in
+            isScheduled.store(false, ordering: .releasing)
+            if !isStopping.load(ordering: .relaxed) { update() }
+        }
+    }
+
+    /// Raises an alarm, which the end of the update replaces. Returns whether to go on waiting for `nft`.
+    private func noteHang() -> Bool {
+        context.alarms.raise(
+            Alarm(
+                .legs, about: "nft", "nft hangs, so the host's attachments and published ports don't change",
+                remedy: "look for a program that keeps nftables busy"))
+        return !isStopping.load(ordering: .relaxed)
+    }
 
     /// Returns the failures by bridge. They are tried again with the next call.
+    @available(*, noasync)
     @discardableResult
-    func update() -> [DevicePath: any Error] {
-        installed.withLock { installed in
+    private func update() -> [DevicePath: any Error] {
+        defer { context.alarms.clear(.legs, about: "nft") }
+        return installed.withLock { installed in
             let topology = context.replica.state.topology
             let ports =
                 (installed.revision == topology.revision ? installed.ports : nil)
@@ -44,7 +93,8 @@ final class LegService: NodeService {
             installed.revision = topology.revision
             let legs = ports.compactMap(HostLeg.init)
             let isFlushed =
-                installed.monitor?.authors().isEmpty == false && (try? Self.nft("list table \(HostLeg.table)")) == nil
+                installed.monitor?.authors().isEmpty == false
+                && (try? NFTCommand.run("list table \(HostLeg.table)", keepsWaiting: noteHang)) == nil
             let mtus = legs.isEmpty ? [] : ports.compactMap { topology.bridges[$0.path.device].map(topology.mtu) }
             defer { installed.mtus = mtus }
             guard
@@ -55,7 +105,7 @@ final class LegService: NodeService {
             }
             let rules = Result {
                 installed.monitor = legs.isEmpty ? nil : try installed.monitor ?? RuleMonitor()
-                try Self.installRules(ports, file: context.configuration.directory.path + "/legs.nft")
+                try installRules(ports, file: context.configuration.directory.path + "/legs.nft")
             }
             var failures: [DevicePath: any Error] = [:]
             for port in ports {
@@ -66,6 +116,10 @@ final class LegService: NodeService {
                 } catch { failures[port.path.device] = error }
             }
             installed.ports = failures.isEmpty ? ports : nil
+            if legs.isEmpty, case .failure(let error) = rules {
+                DroppedErrors.note("the host stays in a network that it has left", error)
+                installed.ports = nil
+            }
             context.alarms.set(
                 .legs,
                 failures.map {
@@ -78,25 +132,30 @@ final class LegService: NodeService {
     }
 
     /// Removes the other legs. The rules go with the last one.
-    static func remove(except kept: [HostLeg] = []) throws {
+    @available(*, noasync)
+    static func remove(except kept: [HostLeg] = [], keepsWaiting: () -> Bool = { true }) throws {
         let links = try RouteNetlink()
         let stale = try links.links().map(\.name).filter {
             $0.hasPrefix(HostLeg.prefix) && !kept.map(\.boundInterface).contains($0)
         }
         for name in stale { try links.remove(name) }
-        if kept.isEmpty, !stale.isEmpty { try? nft("delete table \(HostLeg.table)") }
+        guard kept.isEmpty, !stale.isEmpty else { return }
+        // Naming the table first makes it if it is gone already.
+        DroppedErrors.attempt("the rules of the host's attachments stay") {
+            try NFTCommand.run("add table \(HostLeg.table); delete table \(HostLeg.table)", keepsWaiting: keepsWaiting)
+        }
     }
 
-    private static func installRules(_ ports: [Port], file: String) throws {
-        try remove(except: ports.compactMap(HostLeg.init))
+    private func installRules(_ ports: [Port], file: String) throws {
+        try Self.remove(except: ports.compactMap(HostLeg.init), keepsWaiting: noteHang)
         guard let rules = HostLeg.rules(for: ports) else { return }
         do {
             let table = "table \(HostLeg.table)"
             try "\(table)\ndelete \(table)\n\(table) {\n\(rules)}\n".write(
                 toFile: file, atomically: false, encoding: .utf8)
-            try nft("--file", file)
+            try NFTCommand.run("--file", file, keepsWaiting: noteHang)
         } catch {
-            try remove()
+            try Self.remove(keepsWaiting: noteHang)
             throw error
         }
     }
@@ -134,22 +193,5 @@ final class LegService: NodeService {
             try links.addAddress(address, to: leg.interface)
         }
         try links.setUp(leg.interface)
-    }
-
-    static func nft(_ arguments: String...) throws {
-        let places: [String] = ["/usr/sbin/nft", "/sbin/nft"]
-        guard let program = places.first(where: { access($0, X_OK) == 0 }) else {
-            throw MachineError(.invalid, "nft", "isn't installed", "apt install nftables")
-        }
-        let discard = Descriptor(open("/dev/null", O_WRONLY | O_CLOEXEC))
-        let process = try withExtendedLifetime(discard) {
-            try Spawn(program: program, arguments: ["nft"] + arguments, output: discard.number, error: discard.number)
-                .start()
-        }
-        var status: Int32 = -1
-        while waitpid(process, &status, 0) < 0, errno == EINTR {}
-        if status != 0 {
-            throw MachineError(.invalid, "nft \(arguments.joined(separator: " "))", "failed", "run it to see why")
-        }
     }
 }

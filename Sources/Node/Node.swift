@@ -67,9 +67,9 @@ package final class Node: Sendable {
         let exporter = FlowExporter(context)
         let reports = NodeReports(
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
-            exporter: exporter)
+            exporter: exporter, threads: try ReportThreads())
         let segments = SegmentWatch(context, flowState)
-        let legs = LegService(context)
+        let legs = try LegService(context)
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
             context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState,
@@ -82,6 +82,7 @@ package final class Node: Sendable {
             PathWatch(context, flowState),
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
             try Housekeeping(context, flowState, server), RemovalWatch(context),
+            AddressService(context), AddressWatch(context),
         ]
         context.events.subscribe(services)
     }
@@ -107,8 +108,8 @@ package final class Node: Sendable {
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
         try LegService.remove()
-        // The guards of the userspace engine.
-        try? LegService.nft("delete table netdev selvage")
+        // The guards of the userspace engine, if it has left any.
+        try? NFTCommand.run("delete table netdev selvage")
         UnderlayDaemon.end(directory: directory.underlay) { print($0) }
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
         var boundary = try HostBoundary(file: directory.interfacesFile)
@@ -123,6 +124,7 @@ package final class Node: Sendable {
         // Announce the stop to the other hosts through the tunnels (BFD). That takes a while, so the rest stops meanwhile.
         context.agent.retire()
         await server.stop()
+        await responder.reports.threads.close()
         await context.replica.retire()
         for task in tasks { await task.value }
         await context.replica.close()

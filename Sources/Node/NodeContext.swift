@@ -17,6 +17,7 @@ import Wire
 final class NodeContext: Sendable {
     let configuration: NodeConfiguration
     let identity: NodeDirectory.Identity
+    let identityFile: IdentityFile
     /// Writes the files of certificates and secrets.
     let fileThread: SerialThread
     let certificates: Certificates
@@ -33,6 +34,8 @@ final class NodeContext: Sendable {
     /// Writes a line to the log.
     let say: @Sendable (String) -> Void
     let refusals: RefusalLog
+    /// For tasks that call the kernel or wait for the agent's lock. Jobs must not wait for disks or other programs.
+    let hostThread: SerialThread
 
     var name: String { identity.name }
     var alarms: AlarmBoard { replica.alarms }
@@ -42,7 +45,10 @@ final class NodeContext: Sendable {
         self.configuration = configuration
         self.say = say
         refusals = RefusalLog(log: say)
+        DroppedErrors.setLog(say)
+        hostThread = try SerialThread("sel-host")
         identity = try configuration.directory.identity()
+        identityFile = try IdentityFile(identity, in: configuration.directory)
         if let unfinished = configuration.directory.unfinished {
             throw NodeError(
                 "\(configuration.directory.path): can't start, because an operation was interrupted (\(unfinished))",

@@ -58,7 +58,8 @@ final class PortLeaser: NodeService {
         async let returning: Void = returnIdle()
         for await _ in wanted {
             if Task.isCancelled { break }
-            for demand in context.agent.takePortDemand() { await ask(demand) }
+            let demands = await context.hostThread.run { [context] in context.agent.takePortDemand() }
+            for demand in demands { await ask(demand) }
         }
         await returning
     }
@@ -124,7 +125,10 @@ final class PortLeaser: NodeService {
             use(plan.withLock { $0.endRest(now: monotonicNanoseconds()) })
             // The outcome of these returns was unknown. Whatever becomes of this attempt, the first may have committed.
             for (pool, blocks) in plan.withLock({ $0.unsettledReturns }) { _ = await release(blocks, to: pool) }
-            for (pool, blocks) in context.agent.takeIdlePorts(isScarce: { free($0, $1, state) == 0 }) {
+            let idle = await context.hostThread.run { [self] in
+                context.agent.takeIdlePorts(isScarce: { free($0, $1, state) == 0 })
+            }
+            for (pool, blocks) in idle {
                 plan.withLock { $0.beginReturn(of: blocks, to: pool) }
                 switch await release(blocks, to: pool) {
                 case .done: note(pool, isExhausted: false)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Consensus
+import Datapath
 import Fabric
 import FlowState
 import FlowTables
@@ -40,7 +41,7 @@ final class ServiceWatch: NodeService {
 
     func run() async {
         while !Task.isCancelled {
-            look()
+            await context.hostThread.run { [self] in look() }
             await Beat.next(ServiceWatch.interval)
         }
     }
@@ -68,6 +69,7 @@ final class ServiceWatch: NodeService {
     }
 
     /// Checks the interfaces of this host's service ports and segment ports, and reports what changed.
+    @available(*, noasync)
     private func look() {
         guard !hasWithdrawn.withLock({ $0 }) else { return }
         let topology = context.agent.topology
@@ -94,7 +96,8 @@ final class ServiceWatch: NodeService {
                 context.alarms.clear(.services)
                 return
             }
-            guard let links = try? RouteNetlink().links() else { return }
+            let links = DroppedErrors.attempt("ports of services aren't checked") { try RouteNetlink().links() }
+            guard let links else { return }
             let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
             var trouble: String?
             for (path, interface) in local.sorted(by: { $0.key < $1.key }) {

@@ -2,6 +2,7 @@
 import API
 import Agent
 import Consensus
+import Datapath
 import FlowState
 import FlowTables
 import Founding
@@ -221,7 +222,7 @@ final class StateService: NodeService, ReplicationSource {
         var peers: [PeerID: StatePort.Peer] = [:]
         var names: [String: PeerID] = [:]
         for record in state.nodes.values where record.id != context.replica.id {
-            guard let address = splitAddress(record.peerAddress) else { continue }
+            guard let address = context.replica.address(of: record) else { continue }
             let id = PeerID(record.id.value)
             peers[id] = StatePort.Peer(
                 host: detours[record.name]?.replacing(address.host) ?? address.host, port: address.port,
@@ -314,7 +315,7 @@ final class StateService: NodeService, ReplicationSource {
             question.number(cursor)
             question.data(sums)
             guard let bytes = try? await context.ask(id, .compareState, question.bytes, seconds: StateService.patience),
-                let answer = try? StateTable.read(answer: bytes)
+                let answer = DroppedErrors.attempt("flow state isn't compared", { try StateTable.read(answer: bytes) })
             else { return false }
             if cursor == 0 {
                 // Offer own rows before received ones are merged, which would be offered back.
@@ -338,7 +339,9 @@ final class StateService: NodeService, ReplicationSource {
     /// Merges rows of another node.
     func take(_ rows: [UInt8]) {
         var news: Set<Wire.Tag> = []
-        try? context.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
+        DroppedErrors.attempt("flow state of another node is lost") {
+            try context.agent.state.merge(rows, now: monotonicNanoseconds(), &news)
+        }
         if !news.isEmpty { context.agent.stateChanged(news) }
     }
 

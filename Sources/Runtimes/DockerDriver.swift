@@ -51,7 +51,7 @@ package struct DockerDriver: Sendable {
         case "NetworkDriver.CreateEndpoint": try await createEndpoint(veth, body)
         case "NetworkDriver.Join": return try await join(veth, body)
         case "NetworkDriver.EndpointOperInfo": return ["Value": [:]]
-        case "NetworkDriver.DeleteEndpoint": veth.remove()
+        case "NetworkDriver.DeleteEndpoint": await node.hostThread.run { veth.remove() }
         case "IpamDriver.ReleasePool", "NetworkDriver.DeleteNetwork", "NetworkDriver.Leave",
             "NetworkDriver.DiscoverNew", "NetworkDriver.DiscoverDelete",
             "NetworkDriver.ProgramExternalConnectivity", "NetworkDriver.RevokeExternalConnectivity":
@@ -224,10 +224,12 @@ package struct DockerDriver: Sendable {
     private func join(_ veth: Veth, _ body: Value) async throws -> Value {
         let topology = node.replica.state.topology
         guard let known = topology.port(at: place(veth)) else { throw Self.lostPort }
-        veth.remove()
-        veth.expect()
-        try Veth.add(
-            veth.name, peer: veth.spare, mtu: GuestSettings(of: known, on: node.name, in: topology).mtu, mac: known.mac)
+        let mtu = GuestSettings(of: known, on: node.name, in: topology).mtu
+        try await node.hostThread.run {
+            veth.remove()
+            veth.expect()
+            try Veth.add(veth.name, peer: veth.spare, mtu: mtu, mac: known.mac)
+        }
         if known.path.name.hasPrefix("port-"), (try? await name(veth, body, seconds: 2)) == nil {
             // Docker answers nothing until it has restarted its containers.
             Task { try? await name(veth, body, seconds: 300) }

@@ -63,12 +63,13 @@ struct NodeCommand: AsyncParsableCommand {
         }
         limitHeaps()
         try Signals.startCatching()
+        let signals = try SerialThread("sel-signals")
         raiseOpenFiles()
         let node = try Node(configuration) { service.log($0) }
         try await node.start()
         service.log("node \(node.name) is ready")
         service.notify("READY=1\nSTATUS=node \(node.name) forwards")
-        await waitForEnd()
+        await waitForEnd(on: signals)
         service.notify("STOPPING=1")
         await node.stop()
     }
@@ -85,12 +86,6 @@ private func raiseOpenFiles() {
 }
 
 /// Waits for SIGTERM or SIGINT, on a thread of its own because that blocks.
-private func waitForEnd() async {
-    await withCheckedContinuation { continuation in
-        let wait: @Sendable () -> Void = {
-            while ![SIGTERM, SIGINT].contains(Signals.next()) {}
-            continuation.resume()
-        }
-        if (try? NamedThread("sel-signals", wait)) == nil { continuation.resume() }
-    }
+private func waitForEnd(on thread: SerialThread) async {
+    await thread.run { while ![SIGTERM, SIGINT].contains(Signals.next()) {} }
 }

@@ -11,44 +11,43 @@ import Topology
 /// The diagnostic questions that nodes answer. Endpoints, their OpenAPI description, forwarding between nodes and the client's calls
 /// follow from these declarations.
 package enum Questions {
-    package static let status = NodeQuestion("status", "Status of a node: datapath, ports, problems.") { node, _ in
-        await StatusAnswer(node)
-    }
-    package static let flows = NodeQuestion("flows", "The installed flows, with their packets and bytes.") { node, _ in
-        FlowAnswer.all(node.agent)
-    }
-    package static let datapath = NodeQuestion("datapath", "Ports, counters, and reasons of dropped packets.") {
-        node, _ in
-        try DatapathAnswer(node.agent)
-    }
+    package static let status = NodeQuestion(
+        "status", "Status of a node: datapath, ports, problems.", on: .status,
+        gather: { try? await $0.replica.status() }, answer: { StatusAnswer($0, $1) })
+    package static let flows = NodeQuestion(
+        "flows", "The installed flows, with their packets and bytes.", on: .details
+    ) { node, _ in FlowAnswer.all(node.agent) }
+    package static let datapath = NodeQuestion(
+        "datapath", "Ports, counters, and reasons of dropped packets.", on: .details
+    ) { node, _ in try DatapathAnswer(node.agent) }
     package static let state = NodeQuestion(
         "state", "Connections that a node knows, up to 1,000.",
-        ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."]
+        ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."], on: .details
     ) { StateAnswer($0.agent, matching: $1["matching"]) }
     package static let replication = NodeQuestion(
-        "replication", "Replication of flow state between a node and the others."
+        "replication", "Replication of flow state between a node and the others.", on: .status
     ) { node, _ in ReplicationAnswer(node) }
     package static let tunnels = NodeQuestion(
-        "tunnels", "Status of the tunnels from a node's host to the other hosts."
+        "tunnels", "Status of the tunnels from a node's host to the other hosts.", on: .status
     ) { node, _ in TunnelAnswer.all(node.agent) }
-    package static let uplinks = NodeQuestion("uplinks", "Uplinks of a node's host, and their BGP sessions.") {
-        node, _ in
-        await UplinkAnswer.all(node)
-    }
+    package static let uplinks = NodeQuestion(
+        "uplinks", "Uplinks of a node's host, and their BGP sessions.", on: .status,
+        gather: { await $0.daemons() }, answer: { UplinkAnswer.all($0.agent, daemons: $1) })
     package static let rules = NodeQuestion(
         "rules", "Packets that matched rules of chains, security groups and translations since a node started.",
-        ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."]
+        ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], on: .details
     ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
     package static let trace = NodeQuestion(
         "trace", "Trace a simulated packet step by step. Nothing is sent.",
         [
             "port": "The port where the packet arrives, `tenant/device/port`.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
-        ]
+        ], on: .details
     ) { try Tracer(agent: $0.agent).trace(port: $1["port"] ?? "", packet: $1["packet"] ?? "") }
     static let metrics = NodeQuestion(
-        "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops."
-    ) { node, _ in await node.metrics() }
+        "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops.",
+        on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
+        answer: { $0.metrics($1.status, daemons: $1.daemons) })
 
     /// Questions whose endpoint is the usual one. ``NodeEndpoints`` adapts those of `trace` and `metrics`.
     static let plain: [any AnyQuestion] = [status, flows, datapath, state, replication, tunnels, uplinks, rules]
@@ -67,6 +66,7 @@ package enum Questions {
 package protocol ReportSource: Sendable {
     var agent: Agent { get }
     var replica: Replica { get }
+    var threads: ReportThreads { get }
     var flowState: any ReplicationSource { get }
     /// Topology revision that the node forwards by.
     var revision: UInt64 { get }
@@ -77,7 +77,9 @@ package protocol ReportSource: Sendable {
     /// The host's routing daemons, by ``UplinkAnswer/port``.
     func daemons() async -> [String: DaemonStatus]
     func members(of pool: String) -> [MemberAnswer]
-    func metrics() async -> String
+    /// - Parameter status: `nil` while the node stops.
+    @available(*, noasync)
+    func metrics(_ status: ReplicaStatus?, daemons: [String: DaemonStatus]) -> String
 }
 
 /// A ``NodeQuestion`` without the type of its answer.
@@ -93,13 +95,50 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     private let summary: String
     /// Names and descriptions.
     private let parameters: KeyValuePairs<String, String>
-    private let answer: @Sendable (any ReportSource, [String: String]) async throws -> Answer
+    private let lane: ReportThreads.Lane
+    /// Awaits what the answer needs, and returns the rest of the work, which may block.
+    private let prepare: @Sendable (any ReportSource, [String: String]) async -> @Sendable () throws -> Answer
 
+    /// - Parameter answer: runs on the lane's thread.
     init(
         _ name: String, _ summary: String, _ parameters: KeyValuePairs<String, String> = [:],
-        answer: @escaping @Sendable (any ReportSource, _ arguments: [String: String]) async throws -> Answer
+        on lane: ReportThreads.Lane,
+        answer: @escaping @Sendable (any ReportSource, _ arguments: [String: String]) throws -> Answer
     ) {
-        (self.name, self.summary, self.parameters, self.answer) = (name, summary, parameters, answer)
+        self.name = name
+        self.summary = summary
+        self.parameters = parameters
+        self.lane = lane
+        prepare = { node, arguments in { try answer(node, arguments) } }
+    }
+
+    /// - Parameters:
+    ///   - gather: runs first, in a task, and must not block.
+    ///   - answer: runs on the lane's thread.
+    init<Facts: Sendable>(
+        _ name: String, _ summary: String, on lane: ReportThreads.Lane,
+        gather: @escaping @Sendable (any ReportSource) async -> Facts,
+        answer: @escaping @Sendable (any ReportSource, Facts) throws -> Answer
+    ) {
+        self.name = name
+        self.summary = summary
+        self.parameters = [:]
+        self.lane = lane
+        prepare = { node, _ in
+            let facts = await gather(node)
+            return { try answer(node, facts) }
+        }
+    }
+
+    /// Answers on this node. `encode` runs on the lane's thread too, because answers may have megabytes.
+    private func answer<Encoded: Sendable>(
+        _ arguments: [String: String], on node: any ReportSource,
+        encode: @escaping @Sendable (Answer) throws -> Encoded
+    ) async throws -> Encoded {
+        let work = await prepare(node, arguments)
+        return try await node.threads.run(on: lane) {
+            do { return try encode(try work()) } catch { throw APIError.unanswerable("\(error)") }
+        }
     }
 
     var path: String { "/v1/node/\(name)" }
@@ -111,7 +150,12 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
                 + [.query("host", .string(), "Query the node of this host. Default: this node.")],
             // The answer isn't specified: it is meant for Selvage's own tools and may grow.
             answers: [.init(status: 200, text: "The answer.", schema: .any)], problems: [404, 502, 503]
-        ) { call in try .json(try await ask(node, call.query, host: call.query["host"])) }
+        ) { call in
+            if let host = call.query["host"], host != node.name {
+                return try .json(try await ask(node, call.query, host: host))
+            }
+            return try await answer(call.query, on: node.reports) { try Reply.json($0) }
+        }
     }
 
     /// Answers on this node, or has the node of `host` answer.
@@ -119,7 +163,7 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
         if let host, host != node.name {
             return try read(response: try await node.forward(try request(arguments), to: host))
         }
-        do { return try await answer(node.reports, arguments) } catch { throw APIError.unanswerable("\(error)") }
+        return try await answer(arguments, on: node.reports) { $0 }
     }
 
     // Nodes of all versions send each other `{"NAME": ARGUMENTS}`, and answer `{"NAME": {"_0": ANSWER}}` or
@@ -131,7 +175,10 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     }
 
     func response(_ arguments: [String: String], on node: any ReportSource) async throws -> [UInt8] {
-        do { return Array(try JSONEncoder().encode([name: ["_0": try await answer(node, arguments)]])) } catch {
+        do {
+            return try await answer(arguments, on: node) { [name] in Array(try JSONEncoder().encode([name: ["_0": $0]]))
+            }
+        } catch {
             return Array(try JSONEncoder().encode(["failure": ["_0": "\(error)"]]))
         }
     }

@@ -56,10 +56,13 @@ package struct StatusAnswer: Codable, Sendable {
 }
 
 extension StatusAnswer {
-    init(_ node: any ReportSource) async {
-        let (agent, replica) = (node.agent, try? await node.replica.status())
+    /// - Parameter replica: `nil` while the node stops.
+    @available(*, noasync)
+    init(_ node: any ReportSource, _ replica: ReplicaStatus?) {
+        let agent = node.agent
+        let datapathPorts = Result { try agent.ports() }
         let ofSources = node.machineProblems.merging(agent.spoofedSources()) { _, dropped in dropped }
-        let ofPorts = ((try? agent.ports()) ?? []).compactMap { port in
+        let ofPorts = ((try? datapathPorts.get()) ?? []).compactMap { port in
             port.bound.flatMap { path in port.status.warning.map { (path, $0) } }
         }
         let warnings = ofSources.merging(Dictionary(ofPorts) { first, _ in first }) { "\($0); \($1)" }
@@ -81,6 +84,7 @@ extension StatusAnswer {
             ClosedInterface(interface: $0.key, port: $0.value.isEmpty ? nil : $0.value)
         }
         problems += agent.boundaryProblems
+        if case .failure(let error) = datapathPorts { problems.append("the datapath doesn't answer: \(error)") }
         let raised = node.replica.alarms.all
         problems += raised.map(\.text)
         alarms = raised.map {

@@ -47,10 +47,11 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
 }
 
 extension UplinkAnswer {
-    package static func all(_ node: any ReportSource) async -> [UplinkAnswer] {
-        var daemons = await node.daemons()
-        let topology = node.agent.topology
-        for binding in node.agent.bindings() where topology.ports[binding.port]?.uplink != nil {
+    @available(*, noasync)
+    package static func all(_ agent: Agent, daemons: [String: DaemonStatus]) -> [UplinkAnswer] {
+        var daemons = daemons
+        let topology = agent.topology
+        for binding in agent.bindings() where topology.ports[binding.port]?.uplink != nil {
             guard let problem = binding.problem else { continue }
             daemons["\(binding.port)", default: DaemonStatus(failure: problem)].problem = problem
         }

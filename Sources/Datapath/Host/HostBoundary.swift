@@ -55,14 +55,17 @@ package struct HostBoundary: Sendable {
     ///   - own: the host's addresses for nodes and tunnels.
     ///   - peers: addresses that the host must reach.
     package mutating func survey(own: Set<IPAddress>, peers: Set<IPAddress>) {
-        guard let list = try? route.links(), let addresses = try? route.addresses(of: list) else {
+        let effect: StaticString = "the interfaces that the host needs aren't known"
+        guard let list = DroppedErrors.attempt(effect, { try route.links() }),
+            let addresses = DroppedErrors.attempt(effect, { try route.addresses(of: list) })
+        else {
             defaults = nil
             return
         }
         links = LinkStack(list)
         // A host may have a million routes, so they are read only after changes.
         let isLinkDown = (defaults ?? []).flatMap(\.links).contains { links[$0]?.isUp != true }
-        if needsSurvey() || isLinkDown { defaults = try? route.defaultRoutes() }
+        if needsSurvey() || isLinkDown { defaults = DroppedErrors.attempt(effect) { try route.defaultRoutes() } }
         vital = VitalInterfaces(
             links, addresses: addresses.filter { own.contains($0.own) }.map { ($0.own, $0.link) },
             defaults: defaults ?? [],
@@ -124,7 +127,10 @@ package struct HostBoundary: Sendable {
     package mutating func bind(_ bindings: [(interface: String, port: String, isGuarded: Bool)]) {
         if bindings.isEmpty { return }
         for binding in bindings {
-            guard let index = try? route.index(of: binding.interface) else { continue }
+            let index = DroppedErrors.unlessGone("a machine may reach its host") {
+                try route.index(of: binding.interface)
+            }
+            guard let index else { continue }
             let acceptRA = ledger.entries[index]?.acceptRA ?? Self.stopAutoconfiguration(binding.interface)
             ledger.entries[index] = .init(
                 port: binding.port, state: binding.isGuarded ? .guarded : .unguarded, acceptRA: acceptRA)
@@ -185,7 +191,9 @@ package struct HostBoundary: Sendable {
     /// Limits the kernel's tunnel interfaces to these outer sources; `nil` accepts all.
     package mutating func setTunnels(_ interfaces: [String], sources: Set<IPv4Address>?) {
         tunnels = [:]
-        for index in interfaces.compactMap({ try? route.index(of: $0) }) {
+        for name in interfaces {
+            let index = DroppedErrors.unlessGone("a tunnel accepts all sources") { try route.index(of: name) }
+            guard let index else { continue }
             tunnels[index] = sources.map(HostNetwork.Rule.tunnel)
         }
         enforce()
@@ -226,7 +234,7 @@ package struct HostBoundary: Sendable {
         // On a kernel without such filters a machine loses its carrier instead. The next binding brings the interface up.
         for index in writer.failures.keys where network.rules[index] == .closed(except: []) {
             guard let link = links[index], link.mayLeadToMachine, link.isUp else { continue }
-            try? route.setDown(link.name)
+            DroppedErrors.unlessGone("a machine may reach its host") { try route.setDown(link.name) }
         }
     }
 

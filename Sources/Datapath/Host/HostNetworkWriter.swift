@@ -25,8 +25,11 @@ struct HostNetworkWriter: Sendable {
     /// Finds the interfaces with filters of an earlier run. The next ``apply(_:)`` removes those that it doesn't want.
     mutating func inherit() -> [Int32: Set<TrafficFilter>] {
         var found: [Int32: Set<TrafficFilter>] = [:]
-        for (index, holder) in (try? control.holders()) ?? [:] {
-            guard let filters = try? control.filters(of: index, holder).own, !filters.isEmpty else { continue }
+        let effect: StaticString = "filters of an earlier run may stay"
+        let holders = DroppedErrors.attempt(effect) { [control] in try control.holders() }
+        for (index, holder) in holders ?? [:] {
+            let filters = DroppedErrors.unlessGone(effect) { try control.filters(of: index, holder).own }
+            guard let filters, !filters.isEmpty else { continue }
             found[index] = filters
             stale.insert(index)
         }

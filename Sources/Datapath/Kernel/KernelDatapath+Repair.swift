@@ -21,7 +21,8 @@ extension KernelDatapath {
             let inventory = HostInventory(Dictionary(uniqueKeysWithValues: interfaces))
             let found = HostInventory.Findings(attached: attached, chains: chains.chains())
             if !linksChanged, inventory.isIntact(found) { return damage }
-            guard let links = try? RouteNetlink().links() else { return damage }
+            let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
+            guard let links else { return damage }
             let repairs = inventory.repairs(found, LinkStack(links))
             if let report = chains.apply(repairs, authors: authors).report { damage.reports.append(report) }
             damage.lostPorts = repairs.lost

@@ -223,7 +223,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
             let number = try control.addPort(interface, upcall: sockets)
             // Not earlier: until now the host's stack would get the interface's frames.
             do { try route.setUp(interface) } catch {
-                try? control.removePort(number)
+                DroppedErrors.unlessGone("a port stays in the datapath") { try control.removePort(number) }
                 throw error
             }
             let index = try route.index(of: interface)
@@ -241,7 +241,9 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 state.ports.removeValue(forKey: port.value)?.interface.name
                 ?? (try? control.ports())?.first { $0.number == port.value }?.name
             try control.removePort(port.value)
-            if let interface, KernelDatapath.isOwn(interface) { try? RouteNetlink().remove(interface) }
+            if let interface, KernelDatapath.isOwn(interface) {
+                DroppedErrors.unlessGone("a tunnel's interface stays") { try RouteNetlink().remove(interface) }
+            }
         }
     }
 

@@ -327,6 +327,6 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
 
     func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
         send()
-        try? control.forEachFlow(body)
+        DroppedErrors.unlessGone("flows in use may be taken for idle") { try control.forEachFlow(body) }
     }
 }

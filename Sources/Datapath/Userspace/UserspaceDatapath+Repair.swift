@@ -21,7 +21,8 @@ extension UserspaceDatapath {
         }
         let found = HostInventory.Findings(attached: Set(attached.keys), chains: chains.chains())
         if !linksChanged, inventory.isIntact(found) { return damage }
-        guard let links = try? RouteNetlink().links() else { return damage }
+        let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
+        guard let links else { return damage }
         let repairs = inventory.repairs(found, LinkStack(links))
         let (failures, report) = chains.apply(repairs, authors: authors)
         state.withLock { state in

@@ -162,6 +162,8 @@ struct UnderlayProcess: Sendable {
         for address in addedAddresses.subtracting(wanted) {
             try? route.removeAddress(InterfaceAddress(address, length: address.family.width), from: "lo")
         }
-        try note(addedAddresses.intersection(wanted))
+        // An address that couldn't be removed stays in the notes for the next try, or it would pass for the operator's.
+        let left = try route.addresses().filter { $0.link == "lo" }.map(\.own)
+        try note(addedAddresses.intersection(wanted + left))
     }
 }

@@ -64,16 +64,17 @@ final class Housekeeping: NodeService {
     /// (sqlite.org/wal.html, "the WAL-reset bug"). The node isn't affected, because it has one connection per file.
     private func warnOfSQLite() { context.say("SQLite \(Database.version), one connection a file") }
 
-    /// Updates the cluster's record of this node: version, start count, addresses and certificate.
+    /// Updates the cluster's record of this node: version, start count and certificate.
     private func introduce() async throws {
         let state = context.replica.state
         guard var record = state.nodes[context.replica.id], context.replica.agreement.leader != nil else { return }
+        // New addresses come first, see ``AddressService``.
+        guard record.peerAddress == context.identity.peerAddress, record.apiAddress == context.identity.apiAddress
+        else { return }
         let before = record
         record.version = Founding.version
         record.format = Transaction.format
         record.epoch = context.replica.epoch
-        record.peerAddress = context.identity.peerAddress
-        record.apiAddress = context.identity.apiAddress
         record.certificate = context.certificates.record
         guard record != before, ContinuousClock.now >= nextIntroduction.withLock({ $0 }) else { return }
         let outcome = await context.replica.write([.putNode(record)])

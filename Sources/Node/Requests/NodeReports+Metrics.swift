@@ -8,6 +8,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Founding
+import Gateway
 import Gossip
 import Linux
 import Simulation
@@ -17,7 +18,8 @@ import Wire
 
 /// Metrics of the node in Prometheus format: for each limit its use and what was refused, and for each delay a histogram.
 extension NodeReports {
-    func metrics() async -> String {
+    @available(*, noasync)
+    func metrics(_ status: ReplicaStatus?, daemons: [String: DaemonStatus]) -> String {
         var text = MetricsText()
         text.gauge(
             "selvage_node_info", "The node's version and name.",
@@ -26,18 +28,23 @@ extension NodeReports {
             "selvage_node_uptime_seconds_total", "Seconds since the node started.",
             [.init(uptimeSeconds)])
         text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", revision)
-        await writeAgreement(&text)
+        text.counter(
+            "selvage_errors_total", "Errors that left something undone on this host. The log has some of each kind.",
+            DroppedErrors.count)
+        text.counter(
+            "selvage_questions_refused_total", "Questions to the node that were refused because too many waited.",
+            threads.refused)
+        if let status { writeAgreement(status, &text) }
         writePackets(&text)
         writeState(&text)
         writeReplication(&text)
         writeTunnels(&text)
-        await writeUplinks(&text)
+        writeUplinks(daemons, &text)
         healthMetrics(&text)
         return text.text
     }
 
-    private func writeAgreement(_ text: inout MetricsText) async {
-        guard let status = try? await replica.status() else { return }
+    private func writeAgreement(_ status: ReplicaStatus, _ text: inout MetricsText) {
         text.gauge(
             "selvage_raft_leaderless_seconds", "Seconds since the last contact to a leader; 0 while there is one.",
             [.init(status.leaderlessSeconds ?? 0)])
@@ -222,11 +229,11 @@ extension NodeReports {
             tunnels.map { .init($0.0.detectionSeconds, $0.1) })
     }
 
-    private func writeUplinks(_ text: inout MetricsText) async {
+    private func writeUplinks(_ daemons: [String: DaemonStatus], _ text: inout MetricsText) {
         text.gauge(
             "selvage_learned_routes", "Destinations that a router learned from all its uplinks.",
             agent.learnedRoutes.sorted { $0.key < $1.key }.map { .init($0.value, ("router", $0.key.description)) })
-        let uplinks = await UplinkAnswer.all(self)
+        let uplinks = UplinkAnswer.all(agent, daemons: daemons)
         text.gauge(
             "selvage_uplink_routes", "Destinations that an uplink of this host learned.",
             uplinks.map { .init($0.routes, ("port", $0.port)) })

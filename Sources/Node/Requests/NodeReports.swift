@@ -14,6 +14,7 @@ struct NodeReports: ReportSource {
     let gateway: GatewayService
     let machines: MachineService
     let exporter: FlowExporter
+    let threads: ReportThreads
 
     var agent: Agent { context.agent }
     var replica: Replica { context.replica }

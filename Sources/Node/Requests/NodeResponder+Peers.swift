@@ -3,6 +3,7 @@ import API
 import Agent
 import Consensus
 import Foundation
+import Founding
 import NIOCore
 import Store
 import TLS
@@ -44,6 +45,8 @@ enum PeerMethod: UInt8 {
     case release = 21
     /// The host's time of day, seconds since the Unix epoch: empty, or the requester's -> 8 bytes.
     case clock = 31
+    /// The node's own addresses, and new ones of others that it was given: empty -> JSON of `HostAddresses` by host.
+    case addresses = 60
     /// How the node is connected, and which of its uplinks work: empty -> JSON of ``Standing``.
     case standing = 70
 }
@@ -106,6 +109,7 @@ extension NodeResponder {
         case .vitalInterfaces: return Array(try JSONEncoder().encode(context.agent.vitalInterfaces))
         case .release:
             return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))
+        case .addresses: return Array(try JSONEncoder().encode(context.identityFile.current.changes))
         case nil: throw StoreRefusal.refused("this version doesn't know request \(method)", "upgrade the node")
         }
     }

@@ -28,17 +28,23 @@ struct NodeResponder: NodeInterface {
     var certificates: Certificates { context.certificates }
     var name: String { context.name }
     var refusals: RefusalLog { context.refusals }
+    var hostThread: SerialThread { context.hostThread }
 
     func log(_ line: String) { context.say(line) }
 
     func isPresent(_ interface: String) -> Bool { Veth.isPresent(interface) }
-    func updateLeg(in bridge: DevicePath) throws { if let error = legs.update()[bridge] { throw error } }
+    func updateLeg(in bridge: DevicePath) async throws { try await legs.updateLeg(in: bridge) }
     func answerDocker(_ call: String, _ body: Value) async -> Value? { await DockerDriver(self).answer(call, body) }
 
     func problem(of port: PortPath) async -> String? {
         // The agent may not have noticed a new interface yet.
-        for _ in 0..<100 where context.agent.problem(of: port) != nil { try? await Task.sleep(for: .milliseconds(20)) }
-        return context.agent.problem(of: port)
+        var problem: String?
+        for _ in 0..<100 {
+            problem = await hostThread.run { [agent = context.agent] in agent.problem(of: port) }
+            if problem == nil { break }
+            try? await Task.sleep(for: .milliseconds(20))
+        }
+        return problem
     }
 
     func clusterStatus() async throws -> ClusterAnswer {

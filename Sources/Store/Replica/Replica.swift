@@ -26,7 +26,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         package var program: String
         /// Initial certificates.
         package var credentials: PeerCredentials
-        /// Addresses of nodes to contact before the state lists any.
+        /// Addresses of nodes to try besides those that the state lists.
         package var peers: [NodeID: (host: String, port: Int)] = [:]
         /// The first operations of a new cluster. Only its founder has them.
         package var bootstrap: [Transaction.Operation] = []
@@ -136,6 +136,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             loop: loop, own: configuration.identity, epoch: epoch, run: run, program: configuration.program,
             credentials: configuration.credentials, log: log)
         transport.ownAddress = configuration.address
+        transport.changeAddresses { $0.configured = configuration.peers }
         logWriter = try LogWriter(logStore)
         stateApplier = try StateApplier(store: store, state: state)
         snapshots = try SnapshotFiles(directory: configuration.directory)

@@ -21,6 +21,9 @@ final class PeerLink {
     private var lanes: [Lane]
     /// The reason of the last failure; `nil` once connected.
     private(set) var problem: String?
+    /// The reasons that were logged since the last connection. Attempts may alternate between some addresses.
+    private var logged: [String] = []
+    private static let rememberedReasons = 3
 
     private struct Lane {
         var channel: (any Channel)?
@@ -48,6 +51,9 @@ final class PeerLink {
 
     /// Whether the urgent lane is open.
     var isConnected: Bool { lanes[0].isReady }
+
+    /// Whether all lanes that are open or opening lead to this address.
+    func uses(only host: String) -> Bool { lanes.allSatisfy { !$0.isReady && !$0.isConnecting || $0.host == host } }
 
     func send(_ frame: Frame, _ lane: Frame.Lane) {
         let index = Int(lane.rawValue)
@@ -142,6 +148,7 @@ final class PeerLink {
         lanes[index].validity = validity
         lanes[index].failures = 0
         problem = nil
+        logged = []
         for buffer in lanes[index].queue {
             let count = buffer.readableBytes
             let link = NIOLoopBound(self, eventLoop: transport.loop)
@@ -162,7 +169,10 @@ final class PeerLink {
         // The queued frames are outdated by now, and requests among them fail.
         for buffer in lanes[index].queue { lanes[index].queuedBytes -= buffer.readableBytes }
         lanes[index].queue.removeAll()
-        if reason != problem { transport.log("warning: to \(transport.name(of: id)): \(reason)") }
+        if !logged.contains(reason) {
+            transport.log("warning: to \(transport.name(of: id)): \(reason)")
+            logged = logged.suffix(Self.rememberedReasons - 1) + [reason]
+        }
         problem = reason
         if index == 0 || index == Int(Frame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
         lanes[index].failures += 1

@@ -34,13 +34,13 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     var counters = TransportCounters()
     let log: @Sendable (String) -> Void
 
-    private var addresses: [NodeID: (host: String, port: Int)] = [:]
+    private var addresses = PeerAddresses()
+    /// See ``PeerAddresses/moved``; for other threads.
+    let moved = Mutex<[NodeID: PeerAddresses.Address]>([:])
     /// Substitutes for addresses that can't be reached.
     private var detours: [NodeID: String] = [:]
     /// Addresses that can't be reached.
     private var down: [NodeID: Set<String>] = [:]
-    /// Addresses from the hellos of nodes that the state doesn't list yet.
-    private var claimed: [NodeID: (host: String, port: Int)] = [:]
     private var names: [NodeID: String] = [:]
     private(set) var removed: Set<NodeID> = []
     private var links: [NodeID: PeerLink] = [:]
@@ -93,11 +93,10 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         down: [NodeID: Set<String>], names: [NodeID: String], removed: Set<NodeID>, epochs: [NodeID: UInt64]
     ) {
         listener.epochs = epochs
-        for (id, address) in addresses {
-            guard let old = self.addresses[id], old != address else { continue }
-            links.removeValue(forKey: id)?.close()
+        changeAddresses { known in
+            known.recorded = addresses
+            known.epochs = epochs
         }
-        self.addresses = addresses
         self.detours = detours
         for (id, hosts) in down { links[id]?.leave(hosts.subtracting(self.down[id] ?? [])) }
         self.down = down
@@ -108,6 +107,22 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
             links.removeValue(forKey: id)?.close()
             listener.forget(id)
         }
+    }
+
+    /// Changes addresses, and closes the links to nodes that are somewhere else now.
+    func changeAddresses(_ change: (inout PeerAddresses) -> Void) {
+        let old = addresses
+        change(&addresses)
+        for (id, link) in links {
+            guard let first = addresses.candidates(of: id).first, let before = old.candidates(of: id).first,
+                first != before,
+                !link.uses(only: first.host) || first.port != before.port
+            else { continue }
+            links.removeValue(forKey: id)?.close()
+        }
+        let new = addresses.moved
+        let before = moved.withLock { exchange(&$0, with: new) }
+        if before.count != new.count || new.contains(where: { before[$0.key] ?? ("", 0) != $0.value }) { onStart?() }
     }
 
     /// See ``Replica/closeOutdatedConnections()``.
@@ -124,9 +139,10 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     /// The address for the next attempt to reach a node. Attempts alternate between the substitute, if there is one, and the
     /// node's own address: what stops probes may let other connections pass.
     func address(of id: NodeID, attempt: Int) -> (host: String, port: Int)? {
-        guard let own = addresses[id] ?? claimed[id] else { return nil }
-        guard attempt % 2 == 0, let detour = detours[id] else { return own }
-        return (detour, own.port)
+        var candidates = addresses.candidates(of: id)
+        guard let own = candidates.first else { return nil }
+        if let detour = detours[id] { candidates.insert((detour, own.port), at: 0) }
+        return candidates[attempt % candidates.count]
     }
     func name(of id: NodeID) -> String { names[id] ?? "node \(id)" }
     func isConnected(_ id: NodeID) -> Bool { links[id]?.isConnected ?? false }
@@ -134,7 +150,9 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
 
     /// Notes that a node has connected: it runs, and can be reached at the address that it names.
     func heard(_ hello: Frame.Hello) {
-        if let address = splitAddress(hello.address) { claimed[hello.from] = address }
+        if let address = splitAddress(hello.address) {
+            changeAddresses { $0.claimed[hello.from] = (address, hello.epoch) }
+        }
         links[hello.from]?.retryNow()
     }
 

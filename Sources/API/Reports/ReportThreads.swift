@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+import Linux
+import Store
+import Synchronization
+
+/// The threads that answer node questions. Answers wait for packet threads and for the agent's lock. Swift's pool has
+/// one thread for each core, so a few such waits there would stop the whole API.
+package final class ReportThreads: Sendable {
+    /// Each lane has a thread, so that long lists delay neither the status nor monitoring.
+    package enum Lane: String, CaseIterable, Sendable {
+        case status
+        case metrics
+        case details
+    }
+
+    /// Questions in one lane, the one being answered included. More are refused.
+    package static let mostInLane = 256
+
+    private let threads: [Lane: SerialThread]
+    private struct Load {
+        var questions: [Lane: Int] = [:]
+        var refused: UInt64 = 0
+        var isClosed = false
+    }
+    private let load = Mutex(Load())
+
+    package init() throws {
+        threads = Dictionary(uniqueKeysWithValues: try Lane.allCases.map { ($0, try SerialThread("sel-\($0)")) })
+    }
+
+    /// Questions that were refused because their lane was full.
+    package var refused: UInt64 { load.withLock { $0.refused } }
+
+    /// - Throws: ``StoreRefusal`` if the lane is full or closed, or the error of `job`.
+    package func run<Value: Sendable>(
+        on lane: Lane, _ job: @escaping @Sendable () throws -> Value
+    ) async throws -> Value {
+        let isAdmitted = load.withLock { load in
+            guard load.questions[lane, default: 0] < Self.mostInLane else {
+                load.refused &+= 1
+                return false
+            }
+            load.questions[lane, default: 0] += 1
+            return true
+        }
+        guard isAdmitted, let thread = threads[lane] else { throw StoreRefusal.busy }
+        defer { load.withLock { $0.questions[lane, default: 0] -= 1 } }
+        return try await thread.run { [self] in
+            if load.withLock({ $0.isClosed }) { throw StoreRefusal.stopped("it is shutting down") }
+            return try job()
+        }
+    }
+
+    /// Refuses all questions that haven't begun, and waits for the others. Call it before the packet threads end.
+    package func close() async {
+        load.withLock { $0.isClosed = true }
+        for thread in threads.values { await thread.run {} }
+    }
+}
