@@ -65,9 +65,8 @@ extension ClusterCommand {
                 if !anyAddress { try Self.refuse(missing: own.subtracting(present), directory) }
             }
             if !done.outdated.isEmpty {
-                note(
-                    "warning: nodes before 0.4.0 don't follow new addresses: upgrade \(done.outdated.joined(separator: ", "))"
-                )
+                let names = done.outdated.joined(separator: ", ")
+                note("warning: nodes before 0.4.0 don't follow new addresses: upgrade \(names)")
             }
             try output.show(done.hosts) {
                 output.table(

@@ -94,7 +94,7 @@ final class LegService: NodeService {
             let legs = ports.compactMap(HostLeg.init)
             let isFlushed =
                 installed.monitor?.authors().isEmpty == false
-                && (try? NFTCommand.run("list table \(HostLeg.table)", keepsWaiting: noteHang)) == nil
+                && (try? NFTCommand.run(["list table \(HostLeg.table)"], keepsWaiting: noteHang)) == nil
             let mtus = legs.isEmpty ? [] : ports.compactMap { topology.bridges[$0.path.device].map(topology.mtu) }
             defer { installed.mtus = mtus }
             guard
@@ -142,7 +142,8 @@ final class LegService: NodeService {
         guard kept.isEmpty, !stale.isEmpty else { return }
         // Naming the table first makes it if it is gone already.
         DroppedErrors.attempt("the rules of the host's attachments stay") {
-            try NFTCommand.run("add table \(HostLeg.table); delete table \(HostLeg.table)", keepsWaiting: keepsWaiting)
+            try NFTCommand.run(
+                ["add table \(HostLeg.table); delete table \(HostLeg.table)"], keepsWaiting: keepsWaiting)
         }
     }
 
@@ -151,9 +152,13 @@ final class LegService: NodeService {
         guard let rules = HostLeg.rules(for: ports) else { return }
         do {
             let table = "table \(HostLeg.table)"
-            try "\(table)\ndelete \(table)\n\(table) {\n\(rules)}\n".write(
-                toFile: file, atomically: false, encoding: .utf8)
-            try NFTCommand.run("--file", file, keepsWaiting: noteHang)
+            let script = "\(table)\ndelete \(table)\n\(table) {\n\(rules)}\n"
+            if (try? script.write(toFile: file, atomically: false, encoding: .utf8)) != nil {
+                try NFTCommand.run(["--file", file], keepsWaiting: noteHang)
+            } else {
+                // A full disk must not take the legs away. Arguments hold less than a file, and less each than together.
+                try NFTCommand.run(script.split(separator: "\n").map { $0 + "\n" }, keepsWaiting: noteHang)
+            }
         } catch {
             try Self.remove(keepsWaiting: noteHang)
             throw error

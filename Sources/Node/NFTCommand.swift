@@ -18,12 +18,12 @@ enum NFTCommand {
     /// - Parameter keepsWaiting: asked once a second while it hangs. It is killed if the answer is no.
     /// - Throws: ``MachineError`` with what it printed.
     @available(*, noasync)
-    static func run(_ arguments: String..., keepsWaiting: () -> Bool = { true }) throws {
+    static func run(_ arguments: [String], keepsWaiting: () -> Bool = { true }) throws {
         let places: [String] = ["/usr/sbin/nft", "/sbin/nft"]
         guard let program = places.first(where: { access($0, X_OK) == 0 }) else {
             throw MachineError(.invalid, "nft", "isn't installed", "apt install nftables")
         }
-        let command = "nft \(arguments.joined(separator: " "))"
+        let command = printable("nft \(arguments.joined(separator: " "))", limit: 200)
         let (process, complaints) = try start(program, arguments)
         guard let printed = read(complaints, keepsWaiting) else {
             kill(process, SIGKILL)

@@ -109,7 +109,7 @@ package final class Node: Sendable {
         for link in links { Veth(named: link.name)?.remove() }
         try LegService.remove()
         // The guards of the userspace engine, if it has left any.
-        try? NFTCommand.run("delete table netdev selvage")
+        try? NFTCommand.run(["delete table netdev selvage"])
         UnderlayDaemon.end(directory: directory.underlay) { print($0) }
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
         var boundary = try HostBoundary(file: directory.interfacesFile)
