@@ -6,6 +6,11 @@ tests:
       - { series: 'up{job="selvage"}', values: 1x5 0x20 }
       - { series: 'selvage_raft_leaderless_seconds', values: 0x5 60+60x20 }
       - { series: 'selvage_alarms', values: 0x5 1x20 }
+      - { series: 'selvage_problems{kind="withdrawn"}', values: 0x5 1x20 }
+      - { series: 'selvage_problems{kind="pool"}', values: 0x5 1x20 }
+      - { series: 'selvage_problems{kind="tunnels"}', values: 0x5 1x20 }
+      - { series: 'selvage_problems{kind="reserve"}', values: 0x5 1x20 }
+      - { series: 'selvage_errors_total', values: 7x5 8+5x20 }
       - { series: 'selvage_tunnel_up', values: 1x5 0x20 }
       - { series: 'selvage_bgp_session_up', values: 1x5 0x20 }
       - { series: 'selvage_pool_member_up', values: 1x5 0x20 }
@@ -24,6 +29,11 @@ tests:
           - { labels: '{alertname="SelvageTunnelDown"}', value: 1 }
           - { labels: '{alertname="SelvageBGPSessionDown"}', value: 1 }
           - { labels: '{alertname="SelvagePoolMemberDown"}', value: 1 }
+          - { labels: '{alertname="SelvageUplinkStepsBack"}', value: 1 }
+          - { labels: '{alertname="SelvagePoolEmpty"}', value: 1 }
+          - { labels: '{alertname="SelvageHostsApart"}', value: 1 }
+          - { labels: '{alertname="SelvageReserveGone"}', value: 1 }
+          - { labels: '{alertname="SelvageErrors"}', value: 1 }
           - { labels: '{alertname="SelvageStateTableFull"}', value: 1 }
           - { labels: '{alertname="SelvageTenantLimitReached"}', value: 1 }
           - { labels: '{alertname="SelvageTranslationPortsShort"}', value: 1 }

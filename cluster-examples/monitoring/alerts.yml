@@ -31,6 +31,30 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations: { summary: "A member fails its checks: selvage member POOL" }
+      - alert: SelvageUplinkStepsBack
+        expr: selvage_problems{kind="withdrawn"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "An uplink announces nothing, or only as a last resort: selvage bgp status" }
+      - alert: SelvagePoolEmpty
+        expr: selvage_problems{kind="pool"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "A virtual address has no member: selvage member" }
+      - alert: SelvageHostsApart
+        expr: selvage_problems{kind=~"tunnels|segment"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "Packets between hosts are lost: selvage status" }
+      - alert: SelvageReserveGone
+        expr: selvage_problems{kind="reserve"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "A voter is down or stores nothing: selvage cluster list" }
+      - alert: SelvageErrors
+        expr: increase(selvage_errors_total[15m]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "Errors left something undone: journalctl -u selvage" }
       - alert: SelvageStateTableFull
         expr: increase(selvage_state_refused_total[5m]) > 0
         labels: { severity: critical }
