@@ -16,7 +16,7 @@ tenants:
     routers:
       gw:
         links: [{ bridge: web }, { bridge: out, address: 203.0.113.1/24 }]
-        nat: [{ outPort: gw/out, source: 10.0.1.0/24, action: snat 203.0.113.5 }]
+        nat: [{ destination: 10.0.9.9, action: dnat 203.0.113.80 }]
 YAML
 # Two connections. The server goes on sending on the one to port 7001. Once the file exists, it sends on both, then
 # ends.
@@ -45,11 +45,11 @@ client = socket.socket(type=socket.SOCK_DGRAM)
 client.settimeout(20)
 for _ in range(3):
     for port in 7000, 7001:
-        client.sendto(b"x", ("203.0.113.80", port))
+        client.sendto(b"x", ("10.0.9.9", port))
     client.recv(9), client.recv(9)
 print("talked", flush=True)
 while (answer := client.recvfrom(9))[0] != b"end":
-    print(answer[0].decode(), answer[1][1], flush=True)
+    print(answer[0].decode(), *answer[1], flush=True)
 PY
 hypervisor h1
 hypervisor h2
@@ -57,12 +57,11 @@ cable h1 h2
 machine a h1 va 0e:00:00:00:00:0a 1450 10.0.1.11/24
 machine c h1 vc 0e:00:00:00:00:0c 1450 203.0.113.80/24
 ip -n a route add default via 10.0.1.1
-"$SELVAGE" cluster init --name h1 --address 192.0.2.1 --data "$WORK/h1" >>"$WORK/h1.log" || exit 1
+ip -n c route add default via 203.0.113.1
+ip netns exec h1 "$SELVAGE" cluster init --name h1 --address 192.0.2.1 --data "$WORK/h1" >>"$WORK/h1.log" || exit 1
 node h1 --datapath kernel
 "$SELVAGE" apply "$WORK/net.yaml" --wait --socket "$WORK/h1.sock" >/dev/null || exit 1
 check "the server is reached" eventually 10 ip netns exec a ping -c 1 -W 1 203.0.113.80
-has_ports() { "$SELVAGE" state --socket "$WORK/h1.sock" | grep -q 203.0.113.5; }
-eventually 10 has_ports
 
 ip netns exec c python3 "$WORK/server.py" "$WORK/started" >"$WORK/server" 2>&1 &
 eventually 30 grep -qs ready "$WORK/server"
@@ -71,13 +70,13 @@ client=$!
 check "both connections are answered" eventually 30 grep -qs talked "$WORK/client"
 stop h1 KILL
 # 35 answers take seven seconds.
-seven_seconds() { [ "$(grep -c 'early 7001' "$WORK/client")" -ge 35 ]; }
+seven_seconds() { [ "$(grep -c 'early 10.0.9.9 7001' "$WORK/client")" -ge 35 ]; }
 check "the kernel forwards while the node is dead" eventually 30 seven_seconds
 node h1 --datapath kernel
 # This waits for the packet threads, which have then taken the flows over.
 "$SELVAGE" flows --socket "$WORK/h1.sock" >/dev/null
 touch "$WORK/started"
 wait $client
-check "the connection that went on is known" grep -q 'late 7001' "$WORK/client"
-check "the one that expired stays closed" test "$(grep -c 'late 7000' "$WORK/client")" = 0
+check "the connection that went on is known" grep -q 'late 10.0.9.9 7001' "$WORK/client"
+check "the one that expired isn't translated" test "$(grep -c 'late 10.0.9.9 7000' "$WORK/client")" = 0
 finish
