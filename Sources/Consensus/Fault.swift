@@ -46,4 +46,8 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case staysJoint
     /// Heartbeats announce commits beyond the part of a member's log that is known to match.
     case commitsPastMatch
+    /// A member whose disk was restored votes as if it had forgotten nothing.
+    case votesAfterRestore
+    /// A leader never sends entries again that a member has acknowledged and then lost.
+    case keepsMatchAfterRestore
 }

@@ -27,7 +27,8 @@ package struct Message: Hashable, Sendable {
         case append(previous: LogPosition, entries: [Entry], commit: LogIndex)
         /// The receiver's log is durable and matches the leader's up to this index.
         case appended(LogIndex)
-        /// The receiver's log doesn't contain `previous`. `hint` is the last position that may match.
+        /// The receiver's log doesn't contain `previous`. `hint` is the last position that may match. If `previous` is 0,
+        /// which every log contains, the receiver takes back all that it has acknowledged. Versions before 0.4 ignore that.
         case refused(previous: LogIndex, hint: LogPosition)
         /// Announces the leader and its commit index. `round` numbers heartbeats for reads.
         case heartbeat(commit: LogIndex, round: UInt64)

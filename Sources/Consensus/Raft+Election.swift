@@ -57,7 +57,11 @@ extension Raft {
     private mutating func countVotes(_ effects: inout [Effect]) {
         let quorum = has(.forgetsOldMajority) ? Members(members.list) : members
         if quorum.hasQuorum({ votes[$0] == true }) {
-            if role == .preCandidate { campaign(isPre: false, &effects) } else { becomeLeader(&effects) }
+            if role == .candidate {
+                becomeLeader(&effects)
+            } else if mayElect(log.last, in: term + 1) {
+                campaign(isPre: false, &effects)
+            }
         } else if quorum.isLost({ votes[$0] == false }) {
             becomeFollower(term, nil, &effects)
         }
@@ -65,6 +69,7 @@ extension Raft {
 
     private mutating func becomeLeader(_ effects: inout [Effect]) {
         role = .leader
+        endRestore()
         shortTimeoutsLeft = 0
         leader = id
         elapsed = 0
@@ -85,6 +90,7 @@ extension Raft {
     mutating func receive(_ message: Message, _ effects: inout [Effect]) {
         // Ignore messages for an earlier node at this address, and messages from this member itself.
         guard message.to == id, message.from != id else { return }
+        if isRestored, case .preVote(let last) = message.body { notePreVote(message, last) }
         if message.term > term {
             switch message.body {
             case .preVote: break
@@ -125,7 +131,7 @@ extension Raft {
             append(message, previous, entries, commit, &effects)
         case .heartbeat(let commit, let round):
             guard followSender(message, &effects) else { return }
-            self.commit = max(self.commit, min(commit, log.lastIndex))
+            takeCommit(commit, of: message, &effects)
             reply(message, .heartbeatAnswer(round: round), &effects)
         case .chunk(let info, let offset, let data, let isLast):
             guard followSender(message, &effects) else { return }
@@ -149,7 +155,7 @@ extension Raft {
                 effects.append(.refused(number: number, .notLeader(leader)))
             }
         case .campaign:
-            if role != .leader, mayCampaign {
+            if role != .leader, mayCampaign, mayElect(log.last, in: term + 1) {
                 campaign(isPre: false, isForced: true, &effects)
             }
         }
@@ -172,12 +178,14 @@ extension Raft {
         }
         leader = message.from
         elapsed = 0
+        preVotes.removeAll()
         return true
     }
 
     private mutating func answerPreVote(_ message: Message, _ last: LogPosition, _ effects: inout [Effect]) {
         let isGranted =
             message.term > term && !hasRecentLeader && (last >= log.last || has(.votesForShorterLogs))
+            && mayElect(last, in: message.term)
         let answer = Message(
             from: id, to: message.from, term: isGranted ? message.term : term,
             body: .preVoteAnswer(granted: isGranted))
@@ -187,7 +195,7 @@ extension Raft {
     private mutating func answerVote(_ message: Message, _ last: LogPosition, _ effects: inout [Effect]) {
         // The candidate knows who may vote. According to this member's own log, it may not be a voter yet.
         let isFree = vote == message.from || (vote == nil && leader == nil)
-        let isGranted = isFree && (last >= log.last || has(.votesForShorterLogs))
+        let isGranted = isFree && (last >= log.last || has(.votesForShorterLogs)) && mayElect(last, in: term)
         if isGranted {
             if vote == nil { setHard(term: term, vote: message.from) }
             drawTimeout()

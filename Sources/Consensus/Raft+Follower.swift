@@ -39,6 +39,9 @@ extension Raft {
         appendToLog(Array(entries))
         // The logs may differ after the last entry of the message.
         commit = max(commit, min(leaderCommit, last))
+        matchedTerm = term
+        // An entry of the leader's term follows all that earlier leaders have committed.
+        if isRestored, last >= leaderCommit, log.term(at: last) == term { endRestore() }
         acknowledge(message, last, &effects)
     }
 
@@ -58,6 +61,8 @@ extension Raft {
         _ effects: inout [Effect]
     ) {
         if isInstalling { return }
+        // Only entries end a restore, so ask for some after the snapshot.
+        if isRestored { matchedTerm = nil }
         // The log contains the snapshot's last entry, so it needs no snapshot. Later entries may be acknowledged and must stay.
         if info.position.index <= commit || log.term(at: info.position.index) == info.position.term {
             commit = max(commit, min(info.position.index, log.lastIndex))

@@ -149,6 +149,7 @@ extension Raft {
     }
 
     mutating func refused(_ peer: NodeID, _ previous: LogIndex, _ hint: LogPosition, _ effects: inout [Effect]) {
+        if previous == 0 { return forgetMatch(of: peer, last: hint, &effects) }
         guard var known = progress[peer] else { return }
         known.isActive = true
         known.silence = 0

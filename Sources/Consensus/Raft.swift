@@ -17,6 +17,8 @@ package struct Raft: Sendable {
     var term: Term
     var vote: NodeID?
     var log: Log
+    /// See ``HardState/isRestored``.
+    package internal(set) var isRestored: Bool
 
     // Volatile state.
     var role = Status.Role.follower
@@ -34,6 +36,10 @@ package struct Raft: Sendable {
     var votes: [NodeID: Bool] = [:]
     /// Number of the write that makes this member's own vote durable.
     var ownVote: UInt64?
+    /// The latest term in which this run has accepted entries. That term's leader knows what the log contains.
+    var matchedTerm: Term?
+    /// The latest pre-vote of each member, kept while this one is restored and has no leader.
+    var preVotes: [NodeID: (term: Term, last: LogPosition)] = [:]
 
     // Disk. One write is in progress at a time. Changes made meanwhile form the next one, which groups them.
     /// Entries up to here are durable.
@@ -45,6 +51,8 @@ package struct Raft: Sendable {
     private var dirtyFrom: LogIndex?
     /// Messages that depend on data that isn't durable yet, each with the write that it waits for.
     private var held: [(after: UInt64, message: Message)] = []
+    /// Limit of `held`, for disks that are full or hang. The oldest messages are dropped, as a network may do.
+    private static let mostHeld = 4096
 
     // Leader state.
     var progress: [NodeID: Progress] = [:]
@@ -98,6 +106,7 @@ package struct Raft: Sendable {
         random = SplitMix64(seed: seed ^ id.value)
         term = hard.term
         vote = hard.vote
+        isRestored = hard.isRestored
         log = Log(base: snapshot, entries: entries)
         precondition(applied >= snapshot.position.index && applied <= log.lastIndex, "the state is not of this log")
         commit = applied
@@ -133,6 +142,15 @@ package struct Raft: Sendable {
     package func peer(_ id: NodeID) -> (match: LogIndex, silence: Int)? {
         progress[id].map { ($0.match, $0.silence) }
     }
+    /// Whether any member receives a snapshot from this one, or waits for it.
+    package var isSendingSnapshots: Bool {
+        progress.values.contains { if case .snapshot = $0.mode { true } else { false } }
+    }
+    /// Bytes of a snapshot that a member has received; 0 unless this leader sends it one.
+    package func snapshotBytes(sentTo id: NodeID) -> UInt64 {
+        guard case .snapshot(_, let next)? = progress[id]?.mode else { return 0 }
+        return next
+    }
     /// A description of the replication to a member, for operators.
     package func replication(to id: NodeID) -> String? {
         progress[id].map { known in
@@ -152,7 +170,7 @@ package struct Raft: Sendable {
     /// Bytes of entries in flight to all members.
     package var inflightBytes: Int { progress.values.reduce(0) { $0 + $1.inflightBytes } }
     /// The latest hard state, which may not be durable yet.
-    package var hardState: HardState { HardState(term: term, vote: vote) }
+    package var hardState: HardState { HardState(term: term, vote: vote, isRestored: isRestored) }
 
     func has(_ fault: Fault) -> Bool { !options.faults.isEmpty && options.faults.contains(fault) }
 
@@ -272,6 +290,7 @@ package struct Raft: Sendable {
 
     /// Sends a message as soon as everything that it depends on is durable.
     mutating func sendDurable(_ message: Message, _ effects: inout [Effect]) {
+        if held.count >= Raft.mostHeld { held.removeFirst(Raft.mostHeld / 2) }
         if isHardDirty || dirtyFrom != nil {
             held.append((nextWrite, message))
         } else if let write = writing {

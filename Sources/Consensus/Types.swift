@@ -76,11 +76,14 @@ package struct HardState: Hashable, Sendable {
     package var term: Term
     /// The candidate that the member voted for in that term.
     package var vote: NodeID?
+    /// Whether the disk is known to have lost votes or entries, and the member hasn't caught up with a leader since.
+    package var isRestored: Bool
 
     /// Defaults to the state of a new member.
-    package init(term: Term = 0, vote: NodeID? = nil) {
+    package init(term: Term = 0, vote: NodeID? = nil, isRestored: Bool = false) {
         self.term = term
         self.vote = vote
+        self.isRestored = isRestored
     }
 }
 

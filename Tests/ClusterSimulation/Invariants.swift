@@ -21,6 +21,9 @@ struct Invariants {
         terms[node.id] = node.disk.hard.term
     }
 
+    /// A member's disk was replaced by a copy, so it may forget its term.
+    mutating func restored(_ id: NodeID) { terms[id] = nil }
+
     mutating func stepped(
         _ node: SimulatedNode, before: (commit: LogIndex, status: Status, last: LogPosition), _ world: World
     ) {
@@ -85,7 +88,9 @@ struct Invariants {
         guard let term = raft.term(at: index) else { return }
         let has = raft.members.hasQuorum { member in
             guard let disk = world.nodes[member]?.disk else { return false }
-            return disk.base.position.index >= index || disk.term(at: index) == term
+            // The leader can't know of a restore before the member is back.
+            if let restore = world.restore, restore.id == member, restore.lost.has(index, of: term) { return true }
+            return disk.has(index, of: term)
         }
         if !has { fail("\(node.id) commits \(index) of term \(term), which no quorum has") }
     }

@@ -44,6 +44,12 @@ struct SimulatedDisk {
         pending.removeAll()
     }
 
+    /// The node has learned from the others that this disk is an old copy.
+    mutating func markRestored() { hard.isRestored = true }
+
+    /// Whether an entry is durable here.
+    func has(_ index: LogIndex, of term: Term) -> Bool { base.position.index >= index || self.term(at: index) == term }
+
     private mutating func carryOut(_ operation: Operation) {
         switch operation {
         case .write(let write):

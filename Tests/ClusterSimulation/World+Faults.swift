@@ -9,6 +9,7 @@ extension World {
         schedule(.fault, in: UInt64.random(in: pause, using: &faultRandom))
         let alive = nodes.values.filter { $0.raft != nil }.sorted { $0.id < $1.id }
         guard var victim = alive.randomElement(using: &faultRandom) else { return }
+        if hasRestores, copyOrRestore(victim) { return }
         // The leader is where it hurts most.
         if isStormy, let leader = alive.first(where: { $0.raft?.status.role == .leader }) { victim = leader }
         let longest: UInt64 = isStormy ? 120_000 : 900_000
@@ -79,7 +80,7 @@ extension World {
 
     /// A disk is replaced by an empty one. Its member stays down and is removed, while the others still are a majority.
     private func wipe(_ victim: SimulatedNode) {
-        guard wiped == nil, Int.random(in: 0..<4, using: &faultRandom) == 0 else { return }
+        guard wiped == nil, !hasRestores, Int.random(in: 0..<4, using: &faultRandom) == 0 else { return }
         // Every configuration that may be in force must do without it. A joining member may be promoted before it is missed.
         let configurations = nodes.values.compactMap { $0.raft?.members }
         guard configurations.count == nodes.count,
@@ -142,7 +143,7 @@ extension World {
             return leader.step(.change(target.list, number: leader.nextNumber()), self)
         }
         let others = members.list.map(\.id).filter { $0 != leader.id }
-        switch Int.random(in: 0..<7, using: &faultRandom) {
+        switch hasRestores ? 6 : Int.random(in: 0..<7, using: &faultRandom) {
         case 0, 1:
             guard members.list.count < 6 else { return }
             let id = addEmptyNode()

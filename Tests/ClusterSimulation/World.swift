@@ -29,6 +29,10 @@ package final class World {
         /// A member that stopped by itself starts again.
         case repair(NodeID, life: Int)
         case operate
+        /// A member whose disk was restored starts again.
+        case endOfRestore
+        /// The others tell it that its disk is old.
+        case tellOfRestore(NodeID, life: Int)
         case endOfFaults
         case check
         case end
@@ -69,6 +73,12 @@ package final class World {
     var isFaulty = true
     /// The member that lost its disk, if one did: it never comes back, and is removed.
     var wiped: NodeID?
+    /// One life in five has disks that are restored from copies, and no changes of members.
+    var hasRestores: Bool { seed % 5 == 3 }
+    /// An earlier content of each disk.
+    var copies: [NodeID: SimulatedDisk] = [:]
+    /// The member whose disk was restored last.
+    var restore: Restore?
     var isOver = false
 
     var invariants = Invariants()
@@ -182,6 +192,8 @@ package final class World {
             crash(node)
             restart(id)
         case .operate: operate()
+        case .endOfRestore: endRestore()
+        case .tellOfRestore(let id, let life): tellOfRestore(id, life: life)
         case .endOfFaults: endFaults()
         case .check: checkProgress()
         case .end: isOver = true
@@ -200,6 +212,7 @@ package final class World {
         guard let node = nodes[id], node.raft == nil else { return }
         // A store whose log is gone does not start: who forgot its votes must not vote again under the same id.
         guard id != wiped else { return }
+        if let restore, restore.id == id, restore.isUnderWay { return }
         node.start(self, seed: faultRandom.next())
         // Clocks run a little fast or slow.
         node.tickLength = World.tick * UInt64.random(in: 900...1100, using: &faultRandom) / 1000
@@ -218,6 +231,7 @@ package final class World {
     // MARK: - Network and disks
 
     func send(_ message: Message) {
+        if isWithheld(message) { return }
         if cuts.contains(Cut(from: message.from, to: message.to)) { return count("cut message") }
         if isFaulty, Double.random(in: 0..<1, using: &networkRandom) < dropRate { return count("lost message") }
         schedule(.deliver(message), in: delay())
@@ -292,6 +306,7 @@ package final class World {
                 return invariants.fail(
                     "\(id) has applied \(node.applied) of \(raft.commit), role \(other.status.role)")
             }
+            if other.isRestored { return invariants.fail("\(id) still abstains") }
             if node.registers != leader.registers { return invariants.fail("\(id) has another state than the leader") }
         }
         isOver = true

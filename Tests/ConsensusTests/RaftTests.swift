@@ -58,6 +58,28 @@ private struct Member {
 }
 
 @Suite struct RaftTests {
+    @Test func `a heartbeat commits no entries that a restored disk has brought back`() {
+        // The leader of term 3 has replaced entry 2, and this member had acknowledged that.
+        var member = Member(of: 3, terms: [2], term: 2)
+        member.receive(2, term: 3, .heartbeat(commit: 2, round: 0))
+        #expect(member.raft.commit == 0)
+        #expect(member.sent.contains { $0.body == .refused(previous: 0, hint: LogPosition(term: 2, index: 2)) })
+    }
+
+    @Test func `a restored member votes only for the best log of all voters`() {
+        var member = Member(of: 3)
+        member.receive(2, term: 1, .heartbeat(commit: 5, round: 0))
+        #expect(member.raft.isRestored)
+        for _ in 0..<25 { member.step(.tick) }
+        func isGranted(to candidate: Int, last: LogIndex) -> Bool {
+            member.receive(candidate, term: 2, .preVote(last: LogPosition(term: 1, index: last)))
+            return member.sent.contains { $0.body == .preVoteAnswer(granted: true) }
+        }
+        #expect(!isGranted(to: 3, last: 3), "only member 2 may have what this one has lost")
+        #expect(isGranted(to: 2, last: 5))
+        #expect(!isGranted(to: 3, last: 3))
+    }
+
     @Test(arguments: [false, true])
     func `counting commits entries of the leader's own term only`(_ isFaulty: Bool) {
         // The log has an entry of term 2 that an earlier leader left on a minority.
