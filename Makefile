@@ -88,6 +88,7 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Cluster/credentials.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/clocks.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/tenants.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/disks.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))

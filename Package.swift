@@ -225,7 +225,7 @@ let package = Package(
         .executableTarget(
             name: "selvage",
             dependencies: [
-                "Command", "Node", "Runtimes", "Founding", "Manifest", "Gateway", "Linux",
+                "Command", "Node", "Runtimes", "Founding", "Manifest", "Gateway", "Store", "Linux",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             swiftSettings: small, linkerSettings: alone),

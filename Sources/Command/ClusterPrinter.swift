@@ -39,7 +39,8 @@ enum ClusterPrinter {
             ["NODE", "ROLE", "STATUS", "REPLICATION", "CERTIFICATE ENDS"],
             cluster.nodes.map { node in
                 [
-                    node.name, node.isLeader ? "leader" : node.role, node.status,
+                    node.name, node.isLeader ? "leader" : node.role,
+                    node.shortfall == nil ? node.status : "\(node.status), doesn't count",
                     node.replication ?? node.problem ?? "-", node.certificateExpires,
                 ]
             })

@@ -35,13 +35,21 @@ final class Journal {
     /// - Parameters:
     ///   - now: monotonic clock, nanoseconds.
     ///   - busyTimeoutMilliseconds: see ``Database/busyTimeoutMilliseconds``.
-    init(path: String, now: UInt64, busyTimeoutMilliseconds: Int32 = Database.busyTimeoutMilliseconds)
-        throws(SQLiteError)
-    {
-        database = try Database(path: path, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
+    ///   - isReadOnly: for a disk that takes no writes; see ``Database/init(reading:)``.
+    init(
+        path: String, now: UInt64, busyTimeoutMilliseconds: Int32 = Database.busyTimeoutMilliseconds,
+        isReadOnly: Bool = false
+    ) throws(SQLiteError) {
+        if isReadOnly {
+            database = try Database(reading: path)
+        } else {
+            database = try Database(path: path, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
+        }
         (began, started) = (now, now)
         // No sync to disk is needed: rows lost in a power cut come from other nodes.
-        try database.run("PRAGMA journal_mode=WAL; PRAGMA synchronous=OFF; PRAGMA wal_autocheckpoint=4000;")
+        if !isReadOnly {
+            try database.run("PRAGMA synchronous=OFF; PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=4000;")
+        }
         let version = try database.userVersion()
         if version == 0 {
             try database.run("CREATE TABLE IF NOT EXISTS clock(boot TEXT, offset INTEGER); PRAGMA user_version=1;")

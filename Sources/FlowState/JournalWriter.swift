@@ -51,7 +51,7 @@ package struct JournalStatus: Sendable, Equatable {
     package var written: UInt64 = 0
     /// Rows that were not written because too many waited.
     package var dropped: UInt64 = 0
-    /// Error that stopped the journal.
+    /// Error that keeps the journal from being written.
     package var problem: String?
 }
 
@@ -64,7 +64,10 @@ package final class JournalWriter: Sendable {
     private let isStopping = Atomic<Bool>(false)
     private let ended = Reply<Bool>()
     private let say: @Sendable (String) -> Void
+    private let onProblem: @Sendable (String?) -> Void
     private let busyTimeoutMilliseconds: Int32
+    /// Pauses between two attempts to write a journal that has failed.
+    private static let retryPauses = 20
     /// Pause between writes, microseconds.
     private static let interval: UInt32 = 100_000
     /// Longest sleep without rows. Old rows are cleared away after it.
@@ -74,11 +77,14 @@ package final class JournalWriter: Sendable {
 
     /// Restores the rows of an earlier run and starts writing. Returns when the rows are restored.
     ///
-    /// - Parameter busyTimeoutMilliseconds: see ``Database/busyTimeoutMilliseconds``.
+    /// - Parameters:
+    ///   - busyTimeoutMilliseconds: see ``Database/busyTimeoutMilliseconds``.
+    ///   - onProblem: receives each change of ``JournalStatus/problem``.
     package init(
         _ table: StateTable, path: String, busyTimeoutMilliseconds: Int32 = Database.busyTimeoutMilliseconds,
-        say: @escaping @Sendable (String) -> Void
+        say: @escaping @Sendable (String) -> Void, onProblem: @escaping @Sendable (String?) -> Void = { _ in }
     ) throws {
+        self.onProblem = onProblem
         self.table = table
         self.path = path
         self.busyTimeoutMilliseconds = busyTimeoutMilliseconds
@@ -129,6 +135,7 @@ package final class JournalWriter: Sendable {
                     isSetAside = true
                     setAside(error)
                 } else {
+                    if error.isUnwritable, status.loaded == 0 { loadReadOnly() }
                     fail(error)
                     return nil
                 }
@@ -147,13 +154,53 @@ package final class JournalWriter: Sendable {
     }
 
     private func keep(_ ready: Reply<Bool>) {
-        let journal = open()
+        var journal = open()
         table.setJournal(journal == nil ? nil : inbox)
         // Remember the log's head before reporting ready, so that no later row is missed.
         var cursor = table.head + 1
         ready.put(true)
-        guard let journal else { return }
         var batch = Batch()
+        while true {
+            // The connection ends with this call, so that the file can be opened again.
+            if let failure = journal.take().flatMap({ follow($0, &cursor, &batch) }) { fail(failure) }
+            for _ in 0..<JournalWriter.retryPauses where !isStopping.load(ordering: .acquiring) {
+                usleep(JournalWriter.interval)
+            }
+            if isStopping.load(ordering: .acquiring) { return }
+            batch = Batch(ended: batch.ended)
+            journal = resume(&cursor)
+        }
+    }
+
+    /// Writes the whole table afresh, because the file lacks what happened since it failed. `nil` if it still fails.
+    private func resume(_ cursor: inout UInt64) -> Journal? {
+        do throws(SQLiteError) {
+            let now = monotonicNanoseconds()
+            let journal = try Journal(path: path, now: now, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
+            table.setJournal(inbox)
+            cursor = table.head + 1
+            try rewrite(journal, now: now)
+            state.withLock { $0.problem = nil }
+            onProblem(nil)
+            return journal
+        } catch {
+            if error.isCorrupt { setAside(error) }
+            fail(error)
+            return nil
+        }
+    }
+
+    private func rewrite(_ journal: Journal, now: UInt64) throws(SQLiteError) {
+        try journal.clear()
+        try journal.begin(JournalWriter.clock(), now: now)
+        let rows = table.allRows(now: now)
+        var ends: [Int] = []
+        table.measure(rows, &ends)
+        try journal.write(rows, ends, at: JournalWriter.uptime())
+    }
+
+    /// Writes new rows until the writer stops. Returns the error that ends it earlier.
+    private func follow(_ journal: Journal, _ cursor: inout UInt64, _ batch: inout Batch) -> SQLiteError? {
         var isWaiting = false
         while true {
             let isLast = isStopping.load(ordering: .acquiring)
@@ -165,13 +212,13 @@ package final class JournalWriter: Sendable {
                 }
                 isWaiting = false
             } catch {
-                guard error.isBusy, !isLast else { return fail(error) }
+                guard error.isBusy, !isLast else { return error }
                 if !isWaiting {
                     say("warning: flow state: another program has \(path) locked: rows wait until it is done")
                 }
                 isWaiting = true
             }
-            if isLast { return }
+            if isLast { return nil }
             usleep(JournalWriter.interval)
             table.replicationLog.journalBell.wait(seconds: JournalWriter.idleSeconds) {
                 isWaiting || cursor <= table.head || !inbox.isEmpty || table.ended.hasUnwritten
@@ -181,45 +228,51 @@ package final class JournalWriter: Sendable {
     }
 
     private func fail(_ error: SQLiteError) {
-        say(
-            "warning: flow state: \(error.description): the journal is off; after a restart, state comes from other nodes"
-        )
         table.setJournal(nil)
-        state.withLock { $0.problem = error.description }
+        _ = inbox.take()
+        guard state.withLock({ exchange(&$0.problem, with: error.summary) }) == nil else { return }
+        say("warning: flow state: \(error.summary): the journal is off until it can be written again")
+        onProblem(error.summary)
     }
 
     private func load() throws(SQLiteError) -> Journal {
         let now = monotonicNanoseconds()
         let journal = try Journal(path: path, now: now, busyTimeoutMilliseconds: busyTimeoutMilliseconds)
+        try restore(journal, now: now)
         let clock = JournalWriter.clock()
+        if try journal.isOfBoot(clock.boot) {
+            try journal.begin(clock, now: now)
+        } else {
+            // Times of an earlier boot can't be mixed with those of this one.
+            try rewrite(journal, now: now)
+        }
+        return journal
+    }
+
+    /// Restores the rows from a disk that takes no writes.
+    private func loadReadOnly() {
+        guard access(path, F_OK) == 0 else { return }
+        let now = monotonicNanoseconds()
+        do throws(SQLiteError) { try restore(Journal(path: path, now: now, isReadOnly: true), now: now) } catch {
+            say("warning: flow state: \(error.summary): the rows of the earlier run come from other nodes")
+        }
+    }
+
+    private func restore(_ journal: Journal, now: UInt64) throws(SQLiteError) {
         try journal.loadEnded(table.ended.restore)
         var damaged = 0
-        let count = try journal.load(clock, JournalWriter.uptime()) { rows, age in
+        let count = try journal.load(JournalWriter.clock(), JournalWriter.uptime()) { rows, age in
             if !table.restore(rows, age: age, now: now) { damaged += 1 }
         }
         if damaged > 0 {
             say("warning: flow state: \(damaged) records of \(path) can't be read; other nodes have them")
         }
-        if try !journal.isOfBoot(clock.boot) {
-            // Times of an earlier boot can't be mixed with those of this one: write all rows again.
-            try journal.clear()
-            try journal.begin(clock, now: now)
-            let rows = table.allRows(now: now)
-            var ends: [Int] = []
-            table.measure(rows, &ends)
-            try journal.write(rows, ends, at: JournalWriter.uptime())
-        } else {
-            try journal.begin(clock, now: now)
-        }
+        let seconds = Double(monotonicNanoseconds() - now) / 1e9
         state.withLock { state in
             state.loaded = count
-            state.loadSeconds = Double(monotonicNanoseconds() - now) / 1e9
+            state.loadSeconds = seconds
         }
-        if count > 0 {
-            let seconds = state.withLock { $0.loadSeconds }
-            say("flow state: read \(count) rows of an earlier run in \(Int(seconds * 1000)) ms")
-        }
-        return journal
+        if count > 0 { say("flow state: read \(count) rows of an earlier run in \(Int(seconds * 1000)) ms") }
     }
 
     /// Rows to be written and the end of each. They stay here while the file is locked.

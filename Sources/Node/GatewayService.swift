@@ -148,7 +148,7 @@ final class GatewayService: NodeService {
         let port = Wire.Tag.port(path)
         do {
             let daemon = try UplinkDaemon(
-                plan, directory: context.configuration.directory.path + "/uplinks",
+                plan, directory: context.configuration.uplinkFiles,
                 // The kernel datapath forwards without the node, so neighbors should keep their routes.
                 relaysShutdown: context.agent.datapath.kind == .userspace,
                 known: { [weak self] in self?.known(port) ?? [:] },

@@ -34,6 +34,13 @@ package struct NodeConfiguration: Sendable {
     package var underlay: UnderlayPlan?
     /// Lifetime of the certificates that this node signs, seconds.
     package var certificateLifetime = Founding.certificateLifetime
+    /// The refusal that made the node start again, if it did.
+    package var outdatedStart: OutdatedStart?
+
+    /// Directory for the files of uplinks' routing daemons. They needn't outlive a boot, and must not depend on the data disk.
+    var uplinkFiles: String { socket + ".uplinks" }
+    /// Directory for the files of the host's routing daemon, if the data disk takes none.
+    var spareUnderlayFiles: String { socket + ".underlay" }
 
     package init(directory: NodeDirectory, socket: String) {
         self.directory = directory
@@ -87,6 +94,11 @@ package final class Node: Sendable {
         context.events.subscribe(services)
     }
 
+    /// Calls `body` if the node has to be stopped and started again, with ``NodeConfiguration/outdatedStart``.
+    package func onOutdatedStart(_ body: @escaping @Sendable (OutdatedStart) -> Void) {
+        context.replica.onOutdatedStart(body)
+    }
+
     /// Starts the node. Returns when it forwards and serves the API.
     package func start() async throws {
         // Start forwarding first: it needs no other node, and begins with the state that the last run stored.
@@ -103,14 +115,16 @@ package final class Node: Sendable {
 
     /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, legs, and containers' interfaces.
     /// All other interfaces are the host's again.
-    package static func dismantle(_ directory: NodeDirectory) throws {
+    package static func dismantle(_ directory: NodeDirectory, socket: String) throws {
         StandIn(of: directory) { print($0) }.hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
         try LegService.remove()
         // The guards of the userspace engine, if it has left any.
         try? NFTCommand.run(["delete table netdev selvage"])
-        UnderlayDaemon.end(directory: directory.underlay) { print($0) }
+        for files in [directory.underlay, NodeConfiguration(directory: directory, socket: socket).spareUnderlayFiles] {
+            UnderlayDaemon.end(directory: files) { print($0) }
+        }
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
         var boundary = try HostBoundary(file: directory.interfacesFile)
         boundary.releaseAll()

@@ -63,7 +63,7 @@ final class NodeContext: Sendable {
             try Self.replicaConfiguration(configuration, identity, certificates), log: say)
         // The replica has locked the directory, so no other node uses these files. Routing starts before other sockets are opened,
         // because it may add the address that they use.
-        let files = configuration.directory.underlay
+        let files = UnderlayDaemon.directory(configuration.directory.underlay, spare: configuration.spareUnderlayFiles)
         if let plan = configuration.underlay {
             Self.compare(plan, identity, say)
             underlay = try UnderlayDaemon(plan, directory: files, say: say)
@@ -136,6 +136,7 @@ final class NodeContext: Sendable {
             directory: configuration.directory.path, identity: identity.peer,
             listen: try listeningAddress(for: identity.peerAddress),
             address: identity.peerAddress, program: Founding.version, credentials: try certificates.peerCredentials())
+        result.outdatedStart = configuration.outdatedStart
         for (text, peer) in identity.peers {
             if let id = UInt64(text, radix: 16), let address = splitAddress(peer) {
                 result.peers[NodeID(id)] = address

@@ -99,7 +99,14 @@ final class StateService: NodeService, ReplicationSource {
     /// Restores the flow state of an earlier run from the journal, and starts to write the journal.
     func restore() throws {
         let writer = try JournalWriter(
-            context.agent.state, path: context.configuration.directory.journalFile, say: context.say)
+            context.agent.state, path: context.configuration.directory.journalFile, say: context.say
+        ) { [alarms = context.alarms, name = context.name] problem in
+            guard let problem else { return alarms.clear(.unwritable, about: "journal") }
+            alarms.raise(
+                Alarm(
+                    .unwritable, about: "journal", "\(name) would forget its connections in a restart: \(problem)",
+                    remedy: "free space or inodes there, or mount it writable; the node then goes on by itself"))
+        }
         journal.withLock { $0 = writer }
     }
 

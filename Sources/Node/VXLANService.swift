@@ -89,7 +89,7 @@ final class VXLANService: NodeService {
         if let old { return old.set(plan) }
         do {
             let new = try EVPNGateway(
-                plan, directory: context.configuration.directory.path + "/uplinks", say: context.say)
+                plan, directory: context.configuration.uplinkFiles, say: context.say)
             gateway.withLock { $0 = new }
             context.alarms.clear(.evpn)
         } catch { context.alarms.raise(Alarm(.evpn, "\(error)", remedy: "see selvage bgp status")) }

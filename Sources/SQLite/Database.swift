@@ -21,6 +21,18 @@ package struct SQLiteError: Error, Sendable, Equatable, CustomStringConvertible 
     package var isBusy: Bool { code & 0xff == SQLITE_BUSY || code & 0xff == SQLITE_LOCKED }
     /// Whether the file's contents are wrong: damaged, not a database, or without the expected tables.
     package var isCorrupt: Bool { [SQLITE_CORRUPT, SQLITE_NOTADB, SQLITE_ERROR].contains(code & 0xff) }
+    /// Whether the disk took no write: it is full, has no free inodes, or is read-only. The transaction was rolled back,
+    /// and may be repeated. A failed sync is no such error, because it leaves earlier writes in doubt.
+    package var isUnwritable: Bool {
+        // SQLITE_IOERR_WRITE, _TRUNCATE, _SHMOPEN and _SHMSIZE: macros that Swift doesn't import.
+        let ofWrites = [3, 6, 18, 19].map { SQLITE_IOERR | $0 << 8 }
+        return [SQLITE_FULL, SQLITE_READONLY, SQLITE_CANTOPEN].contains(code & 0xff) || ofWrites.contains(code)
+    }
+    /// The description without the statement, for operators.
+    package var summary: String {
+        guard description.hasSuffix(")"), let statement = description.firstRange(of: " (") else { return description }
+        return String(description[..<statement.lowerBound])
+    }
 }
 
 /// One connection to one database file.
@@ -41,19 +53,37 @@ package final class Database {
     ///
     /// - Parameter busyTimeoutMilliseconds: see ``Database/busyTimeoutMilliseconds``.
     package init(path: String, busyTimeoutMilliseconds: Int32 = Database.busyTimeoutMilliseconds) throws(SQLiteError) {
+        handle = try Database.open(path, as: path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE)
+        self.path = path
+        // SQLite opens for reading what it can't open for writing.
+        guard sqlite3_db_readonly(handle, "main") == 0 else {
+            throw SQLiteError(code: SQLITE_READONLY, description: "\(path): the file or its file system is read-only")
+        }
+        // The files hold secrets. SQLite gives new logs the mode of their database.
+        for suffix in ["", "-wal", "-shm"] { chmod(path + suffix, 0o600) }
+        sqlite3_busy_timeout(handle, busyTimeoutMilliseconds)
+    }
+
+    /// Opens a file on a disk that takes no writes. Nothing is created or locked, so nobody may write it meanwhile.
+    package init(reading path: String) throws(SQLiteError) {
+        let escaped = path.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16) }.joined()
+        // Without a write-ahead log the file is complete. `immutable` keeps SQLite from making one.
+        let option = access(path + "-wal", F_OK) == 0 ? "vfs=unix-none" : "immutable=1"
+        handle = try Database.open("file:\(escaped)?\(option)", as: path, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)
+        self.path = path
+        // The index of the write-ahead log then stays in memory (sqlite.org/wal.html, section 8).
+        try run("PRAGMA locking_mode=EXCLUSIVE; PRAGMA temp_store=MEMORY;")
+    }
+
+    private static func open(_ name: String, as path: String, _ flags: Int32) throws(SQLiteError) -> OpaquePointer {
         var opened: OpaquePointer?
-        let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE
-        let result = sqlite3_open_v2(path, &opened, flags, nil)
+        let result = sqlite3_open_v2(name, &opened, flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, nil)
         guard result == SQLITE_OK, let opened else {
             let reason = opened.map { String(cString: sqlite3_errmsg($0)) } ?? "out of memory"
             sqlite3_close(opened)
             throw SQLiteError(code: result, description: "open \(path): \(reason)")
         }
-        // The files hold secrets. SQLite gives new logs the mode of their database.
-        for suffix in ["", "-wal", "-shm"] { chmod(path + suffix, 0o600) }
-        sqlite3_busy_timeout(opened, busyTimeoutMilliseconds)
-        handle = opened
-        self.path = path
+        return opened
     }
 
     deinit {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
 import Linux
+import Synchronization
 
 /// Access to small files. ``replace(_:_:mode:)`` is atomic.
 package enum Files {
@@ -23,33 +24,6 @@ package enum Files {
         }
     }
 
-    /// Reads a part of a file; fewer than `count` bytes at its end.
-    package static func read(_ path: String, from offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        if file < 0 { throw SystemError(errno, "read \(path)") }
-        defer { close(file) }
-        var bytes = [UInt8](repeating: 0, count: count)
-        var at = 0
-        while at < count {
-            let result = bytes.withUnsafeMutableBytes {
-                pread(file, $0.baseAddress?.advanced(by: at), count - at, off_t(offset) + off_t(at))
-            }
-            if result < 0, errno == EINTR { continue }
-            if result < 0 { throw SystemError(errno, "read \(path)") }
-            if result == 0 { break }
-            at += result
-        }
-        return Array(bytes[..<at])
-    }
-
-    /// Writes a part of a file and creates the file if necessary. Not durable.
-    package static func write(_ bytes: [UInt8], to path: String, at offset: UInt64) throws(SystemError) {
-        let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
-        if file < 0 { throw SystemError(errno, "write \(path)") }
-        defer { close(file) }
-        try writeAll(bytes, file, at: offset, path)
-    }
-
     /// The size of a file in bytes; 0 if it doesn't exist.
     package static func size(_ path: String) -> UInt64 {
         var status = stat()
@@ -64,8 +38,8 @@ package enum Files {
         let file = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
         if file < 0 { throw SystemError(errno, "write \(temporary)") }
         do throws(SystemError) {
-            try writeAll(bytes, file, at: 0, temporary)
-            if fsync(file) < 0 { throw SystemError(errno, "write \(temporary)") }
+            try writeAll(bytes, file, temporary)
+            try sync(file, "write \(temporary)")
             close(file)
         } catch {
             close(file)
@@ -83,18 +57,66 @@ package enum Files {
         let handle = open(directory.isEmpty ? "/" : directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if handle < 0 { throw SystemError(errno, "put \(other) in place") }
         defer { close(handle) }
-        if fsync(handle) < 0 { throw SystemError(errno, "put \(other) in place") }
+        try sync(handle, "put \(other) in place")
     }
 
     /// Removes a file if it exists.
     package static func remove(_ path: String) { unlink(path) }
 
-    private static func writeAll(_ bytes: [UInt8], _ file: Int32, at offset: UInt64, _ path: String) throws(SystemError)
-    {
+    /// Renames a damaged database and its write-ahead log to `PATH.damaged`, in place of an earlier one.
+    static func setAside(database path: String) {
+        for suffix in ["", "-wal"] {
+            unlink(path + ".damaged" + suffix)
+            Glibc.rename(path + suffix, path + ".damaged" + suffix)
+        }
+    }
+
+    // MARK: - Disks that hang
+
+    /// A call of fsync(2) on another thread.
+    private final class Sync: Sendable {
+        /// Its `errno`, or 0; `nil` until it has returned.
+        let result = Mutex<Int32?>(nil)
+        var code: Int32? { result.withLock { $0 } }
+    }
+
+    /// The thread that syncs, if syncs are limited, and the last call that was given up.
+    private static let syncs = Mutex<(thread: SerialThread?, overdue: Sync?)>((nil, nil))
+
+    /// Makes this process give up a sync after ``StoreLimits/syncSeconds``, so that a disk that hangs holds no caller.
+    package static func limitSyncs() throws(SystemError) {
+        let thread = try SerialThread("sel-sync")
+        syncs.withLock { $0.thread = thread }
+    }
+
+    private static func sync(_ file: Int32, _ action: String) throws(SystemError) {
+        let (thread, overdue) = syncs.withLock { $0 }
+        guard let thread else {
+            if fsync(file) < 0 { throw SystemError(errno, action) }
+            return
+        }
+        if let overdue, overdue.code == nil { throw SystemError(ETIMEDOUT, action) }
+        let copy = fcntl(file, F_DUPFD_CLOEXEC, 0)
+        if copy < 0 { throw SystemError(errno, action) }
+        let call = Sync()
+        thread.add {
+            let code = fsync(copy) < 0 ? errno : 0
+            close(copy)
+            call.result.withLock { $0 = code }
+        }
+        for _ in 0..<StoreLimits.syncSeconds * 1000 where call.code == nil { usleep(1000) }
+        guard let code = call.code else {
+            syncs.withLock { $0.overdue = call }
+            throw SystemError(ETIMEDOUT, action)
+        }
+        if code != 0 { throw SystemError(code, action) }
+    }
+
+    private static func writeAll(_ bytes: [UInt8], _ file: Int32, _ path: String) throws(SystemError) {
         var at = 0
         while at < bytes.count {
             let result = bytes.withUnsafeBytes {
-                pwrite(file, $0.baseAddress?.advanced(by: at), bytes.count - at, off_t(offset) + off_t(at))
+                pwrite(file, $0.baseAddress?.advanced(by: at), bytes.count - at, off_t(at))
             }
             if result < 0, errno == EINTR { continue }
             if result < 0 { throw SystemError(errno, "write \(path)") }

@@ -15,6 +15,17 @@ package final class LogStore {
         /// The position before the first entry, and the members as of it.
         package var base: SnapshotInfo
         package var entries: [Entry]
+        /// The number of the latest start. Other nodes use it to tell that start from earlier ones.
+        package var epoch: UInt64 = 0
+    }
+
+    /// What a start changes in the log, before anything else is written.
+    struct Start: Sendable {
+        var owner: PeerIdentity
+        var epoch: UInt64
+        var hard: HardState
+        /// The position after which the log continues empty; `nil` keeps the entries.
+        var base: SnapshotInfo?
     }
 
     private static let format: Int64 = 1
@@ -30,6 +41,10 @@ package final class LogStore {
     private var lastIndex: LogIndex = 0
     private var baseIndex: LogIndex = 0
     private var baseCRC: UInt32 = 0
+    /// The stored ``HardState/isRestored``.
+    private var isRestored = false
+    /// Names and numbers that versions before 0.4 ignore.
+    private static let makeNotes = "CREATE TABLE IF NOT EXISTS notes (name TEXT PRIMARY KEY, value INTEGER NOT NULL)"
 
     /// Creates the empty log of a new member.
     ///
@@ -41,16 +56,18 @@ package final class LogStore {
     }
 
     /// Opens the log of a member. Throws if the log belongs to another member.
-    package convenience init(path: String, owner: PeerIdentity) throws(StoreError) {
+    ///
+    /// - Parameter isReadOnly: for a disk that takes no writes; see ``Database/init(reading:)``.
+    package convenience init(path: String, owner: PeerIdentity, isReadOnly: Bool = false) throws(StoreError) {
         guard Files.size(path) > 0 else { throw .lost(path) }
-        try self.init(path: path)
+        try self.init(path: path, isReadOnly: isReadOnly)
         guard let found = ownership else { throw .lost(path) }
         guard found == owner else { throw .foreign(path, "node \(found.node) of cluster \(found.cluster)") }
     }
 
     /// Opens a log, or creates an empty one without an owner.
-    init(path: String) throws(StoreError) {
-        database = try LogStore.open(path)
+    init(path: String, isReadOnly: Bool = false) throws(StoreError) {
+        database = try LogStore.open(path, isReadOnly: isReadOnly)
         do throws(SQLiteError) {
             insert = try database.prepare("INSERT INTO log VALUES (?, ?, ?, ?, ?)")
             truncate = try database.prepare("DELETE FROM log WHERE idx >= ?")
@@ -62,17 +79,21 @@ package final class LogStore {
         } catch { throw .disk(error) }
     }
 
-    private static func open(_ path: String) throws(StoreError) -> Database {
+    private static func open(_ path: String, isReadOnly: Bool) throws(StoreError) -> Database {
         let database: Database
         let found: Int64
         do throws(SQLiteError) {
-            database = try Database(path: path)
-            // EXCLUSIVE before WAL prevents shared memory and a second connection.
-            try database.run(
-                """
-                PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL;
-                PRAGMA journal_size_limit=67108864; PRAGMA temp_store=MEMORY;
-                """)
+            if isReadOnly {
+                database = try Database(reading: path)
+            } else {
+                database = try Database(path: path)
+                // EXCLUSIVE before WAL prevents shared memory and a second connection.
+                try database.run(
+                    """
+                    PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL;
+                    PRAGMA journal_size_limit=67108864; PRAGMA temp_store=MEMORY;
+                    """)
+            }
             found = try database.userVersion()
             if found == 0 {
                 try database.run(
@@ -120,7 +141,7 @@ package final class LogStore {
 
     /// Grows the write-ahead log to its final size, which SQLite then reuses from the start. Writes that don't lengthen a file
     /// are durable 10 % sooner.
-    private func preallocate() {
+    func preallocate() {
         do throws(SQLiteError) {
             try database.run(
                 """
@@ -139,18 +160,55 @@ package final class LogStore {
         }
     }
 
-    /// Counts this start and returns its number. Other nodes use it to tell this start from earlier ones.
-    package func beginEpoch() throws(StoreError) -> UInt64 {
-        preallocate()
-        var epoch: UInt64 = 0
-        do throws(SQLiteError) {
-            try database.run("UPDATE meta SET epoch = epoch + 1")
-            try database.prepare("SELECT epoch FROM meta").forEachRow { row in
-                epoch = UInt64(bitPattern: row.integer(0))
-                return false
-            }
-        } catch { throw .disk(error) }
-        return epoch
+    /// Stores a start, atomically.
+    func begin(_ start: Start) throws(StoreError) {
+        try durably { () throws(SQLiteError) in
+            try database.run(LogStore.makeNotes)
+            try database.prepare("UPDATE meta SET epoch = ?, cluster = ?, node = ?").run(
+                .integer(Int64(bitPattern: start.epoch)), .text(start.owner.cluster),
+                .integer(Int64(bitPattern: start.owner.node.value)))
+            try put(start.hard)
+            guard let base = start.base else { return }
+            try truncate.run(.integer(0))
+            try put(base, crc: 0)
+        }
+        isRestored = start.hard.isRestored
+        if let base = start.base { continueEmpty(after: base.position.index) }
+    }
+
+    /// Makes a small durable write that means nothing, to see whether the disk still takes one.
+    func probe() throws(StoreError) {
+        try durably { () throws(SQLiteError) in
+            try database.run("INSERT INTO notes VALUES ('probes', 1) ON CONFLICT DO UPDATE SET value = value + 1")
+        }
+    }
+
+    private func put(_ hard: HardState) throws(SQLiteError) {
+        try setHard.run(
+            .integer(Int64(bitPattern: hard.term)), hard.vote.map { .integer(Int64(bitPattern: $0.value)) } ?? .null)
+        guard hard.isRestored != isRestored else { return }
+        try database.run(LogStore.makeNotes)
+        try database.run("INSERT OR REPLACE INTO notes VALUES ('restored', \(hard.isRestored ? 1 : 0))")
+    }
+
+    private func loadNotes() throws(SQLiteError) {
+        var hasNotes = false
+        try database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'notes'").forEachRow { _ in
+            hasNotes = true
+            return false
+        }
+        guard hasNotes else { return }
+        try database.prepare("SELECT value FROM notes WHERE name = 'restored'").forEachRow { row in
+            isRestored = row.integer(0) != 0
+            return false
+        }
+    }
+
+    private func continueEmpty(after index: LogIndex) {
+        baseIndex = index
+        lastIndex = index
+        baseCRC = 0
+        lastCRC = 0
     }
 
     /// Opens the log of a node for recovery, whatever cluster it belongs to.
@@ -181,8 +239,7 @@ package final class LogStore {
             try database.prepare("UPDATE meta SET cluster = ?, node = ?").run(
                 .text(new.cluster), .integer(Int64(bitPattern: new.node.value)))
         }
-        (baseIndex, lastIndex) = (position.index, position.index)
-        (baseCRC, lastCRC) = (0, 0)
+        continueEmpty(after: position.index)
     }
 
     /// Reads everything and verifies the checksums.
@@ -191,13 +248,16 @@ package final class LogStore {
         var base = SnapshotInfo(position: .zero, members: Members())
         var members: [UInt8] = []
         var entries: [Entry] = []
+        var epoch: UInt64 = 0
         var failure: StoreError?
         do throws(SQLiteError) {
-            try database.prepare("SELECT term, vote, base_index, base_term, base_members, base_crc FROM meta")
+            try loadNotes()
+            try database.prepare("SELECT term, vote, base_index, base_term, base_members, base_crc, epoch FROM meta")
                 .forEachRow { row in
                     hard = HardState(
                         term: UInt64(bitPattern: row.integer(0)),
-                        vote: row.isNull(1) ? nil : NodeID(UInt64(bitPattern: row.integer(1))))
+                        vote: row.isNull(1) ? nil : NodeID(UInt64(bitPattern: row.integer(1))), isRestored: isRestored)
+                    epoch = UInt64(bitPattern: row.integer(6))
                     base.position = LogPosition(
                         term: UInt64(bitPattern: row.integer(3)), index: UInt64(bitPattern: row.integer(2)))
                     members = row.blob(4)
@@ -219,7 +279,7 @@ package final class LogStore {
         } catch { throw .disk(error) }
         if let failure { throw failure }
         base.members = try EntryCodec.decodeMembers(members)
-        return Contents(hard: hard, base: base, entries: entries)
+        return Contents(hard: hard, base: base, entries: entries, epoch: epoch)
     }
 
     private func entry(_ row: Statement.Row) throws(StoreError) -> Entry {
@@ -259,11 +319,7 @@ package final class LogStore {
         var crc = lastCRC
         var last = lastIndex
         try durably { () throws(SQLiteError) in
-            if let hard = write.hard {
-                try setHard.run(
-                    .integer(Int64(bitPattern: hard.term)),
-                    hard.vote.map { .integer(Int64(bitPattern: $0.value)) } ?? .null)
-            }
+            if let hard = write.hard { try put(hard) }
             guard let first = write.entries.first else { return }
             if first.index <= last {
                 try truncate.run(.integer(Int64(bitPattern: first.index)))
@@ -280,6 +336,7 @@ package final class LogStore {
         }
         lastCRC = crc
         lastIndex = last
+        isRestored = write.hard?.isRestored ?? isRestored
     }
 
     private func crc(at index: LogIndex) throws(SQLiteError) -> UInt32 {
@@ -298,8 +355,7 @@ package final class LogStore {
             try truncate.run(.integer(0))
             try put(info, crc: 0)
         }
-        (baseIndex, lastIndex) = (info.position.index, info.position.index)
-        (baseCRC, lastCRC) = (0, 0)
+        continueEmpty(after: info.position.index)
     }
 
     /// Removes the entries up to a snapshot's position. They must be durable in the state machine.

@@ -14,26 +14,37 @@ package final class StateStore {
     private let delete: Statement
     private let deleteRange: Statement
 
-    /// Opens a state, or creates an empty one.
-    package init(path: String) throws(StoreError) {
+    /// Opens a state, or creates an empty one. Opening an existing one writes nothing.
+    ///
+    /// - Parameter isReadOnly: for a disk that takes no writes; see ``Database/init(reading:)``.
+    package init(path: String, isReadOnly: Bool = false) throws(StoreError) {
+        let found: Int64
         do throws(SQLiteError) {
-            database = try Database(path: path)
-            try database.run(
-                """
-                PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;
-                PRAGMA wal_autocheckpoint=0; PRAGMA temp_store=MEMORY;
-                """)
-            let found = try database.userVersion()
-            guard found == 0 || found == StateStore.format else {
-                throw SQLiteError.version(path, found: found, known: StateStore.format)
+            if isReadOnly {
+                database = try Database(reading: path)
+            } else {
+                database = try Database(path: path)
+                try database.run(
+                    """
+                    PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;
+                    PRAGMA wal_autocheckpoint=0; PRAGMA temp_store=MEMORY;
+                    """)
             }
-            try database.run(
-                """
-                CREATE TABLE IF NOT EXISTS rows (
-                    kind INTEGER NOT NULL, name TEXT NOT NULL, data BLOB NOT NULL, PRIMARY KEY (kind, name)
-                ) WITHOUT ROWID;
-                PRAGMA user_version=\(StateStore.format);
-                """)
+            found = try database.userVersion()
+        } catch { throw error.isBusy ? .inUse(path) : .disk(error) }
+        guard found == 0 || found == StateStore.format else {
+            throw .version(path, found: found, known: StateStore.format)
+        }
+        do throws(SQLiteError) {
+            if found == 0 {
+                try database.run(
+                    """
+                    CREATE TABLE IF NOT EXISTS rows (
+                        kind INTEGER NOT NULL, name TEXT NOT NULL, data BLOB NOT NULL, PRIMARY KEY (kind, name)
+                    ) WITHOUT ROWID;
+                    PRAGMA user_version=\(StateStore.format);
+                    """)
+            }
             put = try database.prepare("INSERT OR REPLACE INTO rows VALUES (?, ?, ?)")
             delete = try database.prepare("DELETE FROM rows WHERE kind = ? AND name = ?")
             deleteRange = try database.prepare("DELETE FROM rows WHERE kind = ? AND name BETWEEN ? AND ?")
@@ -50,7 +61,9 @@ package final class StateStore {
                     try state.take(code: code, row.blob(1))
                     return true
                 } catch {
-                    failure = .malformed("row \(row.text(2)) of \(database.path): \(error)")
+                    failure = .malformed(
+                        "row \(row.text(2)) of \(database.path): \(error)\n    run the version that wrote it; "
+                            + "if that is this one, delete the file: the node builds it again")
                     return false
                 }
             }
@@ -107,13 +120,5 @@ package final class StateStore {
                 throw SQLiteError(code: 5, description: "\(database.path): the checkpoint was not complete")
             }
         } catch { throw .disk(error) }
-    }
-}
-
-extension SQLiteError {
-    fileprivate static func version(_ path: String, found: Int64, known: Int64) -> SQLiteError {
-        SQLiteError(
-            code: 26,
-            description: "\(path) is of format \(found), this version knows \(known): run the version that wrote it")
     }
 }

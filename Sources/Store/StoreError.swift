@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import SQLite
 
-/// An error after which a store can't continue. Never retry: a disk that failed once can't vouch for acknowledged data.
+/// An error of a store. Retry only if it ``isUnwritable``: a disk that failed otherwise can't vouch for acknowledged data.
 package enum StoreError: Error, Sendable, Equatable, CustomStringConvertible {
     /// SQLite, or the disk under it, failed.
     case disk(SQLiteError)
@@ -21,11 +21,33 @@ package enum StoreError: Error, Sendable, Equatable, CustomStringConvertible {
     case unknownKind(UInt8)
     /// Bytes that can't be decoded.
     case malformed(String)
+    /// The state of the only voter is lost, and its log no longer begins at the first entry: the path.
+    case lostState(String)
+
+    /// See ``SQLiteError/isUnwritable``.
+    var isUnwritable: Bool {
+        guard case .disk(let error) = self else { return false }
+        return error.isUnwritable
+    }
+
+    /// Whether the contents of a file are gone for good.
+    var isDamage: Bool {
+        switch self {
+        case .disk(let error): error.isCorrupt
+        case .lost, .corrupt: true
+        default: false
+        }
+    }
 
     /// The problem, and the remedy if there is one.
     package var description: String {
         switch self {
-        case .disk(let error): "\(error)"
+        case .disk(let error): error.isUnwritable || error.isCorrupt ? error.summary : "\(error)"
+        case .lostState(let path):
+            """
+            \(path) is damaged or gone, the log has only the latest changes, and there is no other voter
+                selvage cluster snapshot restore FILE in an empty directory; or selvage cluster recover on another node
+            """
         case .lost(let path):
             """
             \(path) is gone or empty: this member has lost its log, and with it its votes

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
+import Command
 import Founding
 import Node
 
@@ -12,5 +13,5 @@ struct DismantleCommand: ParsableCommand {
     @Option(help: "Directory of the node.") var data = NodeDirectory.standard
     @Argument(parsing: .allUnrecognized, help: "The node's other options, which are ignored.") var others: [String] = []
 
-    func run() throws { try Node.dismantle(NodeDirectory(data)) }
+    func run() throws { try Node.dismantle(NodeDirectory(data), socket: ClientOptions.standardSocket) }
 }

@@ -6,6 +6,8 @@ import Glibc
 import Linux
 import Manifest
 import Node
+import Store
+import Synchronization
 
 /// `selvage node`: runs the node of this host.
 struct NodeCommand: AsyncParsableCommand {
@@ -61,17 +63,26 @@ struct NodeCommand: AsyncParsableCommand {
         configuration.underlay = try configuration.directory.underlayFile(underlay).map {
             try ManifestReader.readUnderlay(path: $0)
         }
+        configuration.outdatedStart = getenv(outdatedStartVariable).flatMap {
+            OutdatedStart(refusal: String(cString: $0))
+        }
+        unsetenv(outdatedStartVariable)
         limitHeaps()
+        try Files.limitSyncs()
         try Signals.startCatching()
         let signals = try SerialThread("sel-signals")
         raiseOpenFiles()
         let node = try Node(configuration) { service.log($0) }
+        let (ends, end) = AsyncStream.makeStream(of: OutdatedStart?.self)
+        node.onOutdatedStart { end.yield($0) }
         try await node.start()
         service.log("node \(node.name) is ready")
         service.notify("READY=1\nSTATUS=node \(node.name) forwards")
-        await waitForEnd(on: signals)
-        service.notify("STOPPING=1")
+        let signal = EndSignal(on: signals) { end.yield(nil) }
+        let outdated = await ends.first { _ in true } ?? nil
+        if outdated == nil { service.notify("STOPPING=1") }
         await node.stop()
+        if let outdated, !signal.hasCome { try startAgain(after: outdated) }
     }
 }
 
@@ -86,6 +97,32 @@ private func raiseOpenFiles() {
 }
 
 /// Waits for SIGTERM or SIGINT, on a thread of its own because that blocks.
-private func waitForEnd(on thread: SerialThread) async {
-    await thread.run { while ![SIGTERM, SIGINT].contains(Signals.next()) {} }
+private final class EndSignal: Sendable {
+    private let isReceived = Atomic(false)
+
+    var hasCome: Bool { isReceived.load(ordering: .acquiring) }
+
+    init(on thread: SerialThread, then body: @escaping @Sendable () -> Void) {
+        thread.add { [self] in
+            while ![SIGTERM, SIGINT].contains(Signals.next()) {}
+            isReceived.store(true, ordering: .releasing)
+            body()
+        }
+    }
+}
+
+/// Passes a refusal to the next start. A file wouldn't do, because the disk may be full.
+private let outdatedStartVariable = "SELVAGE_OUTDATED_START"
+
+/// Runs the program again in this process, so that no service manager is needed.
+private func startAgain(after outdated: OutdatedStart) throws {
+    setenv(outdatedStartVariable, outdated.refusal, 1)
+    var arguments = CommandLine.arguments.map { strdup($0) } + [nil]
+    // The new program inherits the signal mask of this thread, and Swift's pool blocks signals.
+    var none = sigset_t()
+    sigemptyset(&none)
+    pthread_sigmask(SIG_SETMASK, &none, nil)
+    // The real path keeps the name of the process. It is gone if the program was replaced meanwhile.
+    execv((try? realPath("/proc/self/exe")) ?? "/proc/self/exe", &arguments)
+    throw SystemError(errno, "start the node again")
 }

@@ -299,12 +299,13 @@ def impostors(c):
     shutil.move(c.data("n4"), c.data("kept"))
     shutil.move(c.data("old"), c.data("n4"))
     c.start("n4")
-    says(c, "n4", "copied id or restored disk")
-    check("a restored disk is refused and told why")
+    says(c, "n4", "starting again")
+    wait_for(lambda: c.get("n4", "/readyz")[0] == 200, 20, "n4 has a leader")
+    check("a restored disk is noticed, and catches up")
     c.kill("n4")
     shutil.rmtree(c.data("n4"))
     shutil.move(c.data("kept"), c.data("n4"))
-    for file in ("log.db", "log.db-wal"):
+    for file in ("log.db", "log.db-wal", "state.db", "state.db-wal"):
         if os.path.exists(f"{c.data('n4')}/{file}"):
             os.remove(f"{c.data('n4')}/{file}")
     c.start("n4", wait=False)

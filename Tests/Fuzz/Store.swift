@@ -34,6 +34,8 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = try? PrivateKey(pem: text)
         _ = Founding.Token(text)
         _ = splitAddress(text)
+        _ = OutdatedStart(refusal: text)
+        _ = try? MemberCheck.decode(bytes)
         _ = ClientRecord.serial(from: text)
         precondition(isPrintable(printable(text, limit: 20), limit: 20))
     case 6:

@@ -8,13 +8,6 @@ func removeLog(_ directory: String) throws {
     for name in ["log.db", "log.db-wal"] { try? FileManager.default.removeItem(atPath: directory + "/" + name) }
 }
 
-/// As if the copy had started once more than the original.
-func bumpEpoch(_ directory: String, _ owner: PeerIdentity) throws {
-    let log = try LogStore(path: directory + "/log.db", owner: owner)
-    _ = try log.beginEpoch()
-    _ = try log.beginEpoch()
-}
-
 /// A directory that goes with whoever holds it.
 final class Scratch: Sendable {
     let path = NSTemporaryDirectory() + "selvage-test-\(UUID().uuidString)"

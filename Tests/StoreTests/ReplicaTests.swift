@@ -225,11 +225,11 @@ import Topology
         try copyFiles(directory, copy)
         try await cluster.start(2)
         _ = try await cluster[1].submit([bridge("b")], timeout: .seconds(10))
-        try bumpEpoch(copy, cluster.identity(2))
         var configuration = Replica.Configuration(
             directory: copy, identity: cluster.identity(2), listen: ("127.0.0.1", cluster.port(9)),
             address: "127.0.0.1:\(cluster.port(9))", program: "test", credentials: try cluster.credentials(2))
         configuration.peers = [NodeID(1): ("127.0.0.1", cluster.port(1))]
+        configuration.outdatedStart = OutdatedStart(refusal: "has already run start 9")
         let replica = try Replica(configuration) { line in cluster.lines.withLock { $0.append("copy: \(line)") } }
         try await replica.start()
         try await cluster.wait("the copy hears that it is one") {
@@ -240,10 +240,11 @@ import Topology
         await cluster.stopAll()
     }
 
-    @Test func `a node whose log is gone does not start`() async throws {
+    @Test func `a node whose log and state are gone does not start`() async throws {
         let cluster = try await TestCluster.of(2)
         await cluster.stop(2)
         try removeLog(cluster.path(2))
+        Files.remove(cluster.path(2) + "/state.db")
         await #expect(throws: StoreError.lost(cluster.path(2) + "/log.db")) { try await cluster.start(2) }
         await cluster.stopAll()
     }

@@ -62,7 +62,9 @@ extension ClusterAnswer {
         let nodes = state.nodes.values.sorted { $0.name < $1.name }.map { node in
             NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
         }
-        let alive = Set(nodes.filter { $0.status != "down" }.map(\.id))
+        var alive = Set(nodes.filter { $0.status != "down" && $0.shortfall == nil }.map(\.id))
+        // The leader may not get entries to a node whose requests it doesn't answer.
+        if known == nil { alive.remove(status.id.description) }
         let spare = { (voters: [NodeID]) in voters.count { alive.contains($0.description) } - (voters.count / 2 + 1) }
         let tolerance = min(spare(status.members.voters), spare(status.settledVoters))
         self.init(
@@ -115,6 +117,8 @@ package struct NodeAnswer: Codable, Sendable {
     package var replication: String?
     /// The reason why the responding node can't reach this one.
     package var problem: String?
+    /// The reason why the cluster can't rely on the node although it is up. Such a voter doesn't count as a reserve.
+    package var shortfall: String?
     /// RFC 3339.
     package var certificateExpires: String
     /// Membership state at the responding node: `alive`, `suspect`, `dead` or `left`. `nil` for the responding node itself.
@@ -152,6 +156,7 @@ extension NodeAnswer {
             status: health, peerAddress: node.peerAddress, apiAddress: node.apiAddress, version: node.version,
             matchIndex: isLeader ? nil : known?.match, lastContactSeconds: isLeader ? nil : known?.silenceSeconds,
             replication: isLeader ? nil : known?.replication, problem: health == "up" ? nil : peer?.problem,
+            shortfall: status.shortfalls.first { $0.node == node.id && !$0.isDown }?.cause,
             certificateExpires: rfc3339(node.certificate.notAfter))
         if let heard = membership.state(of: PeerID(node.id.value)) {
             let now = monotonicNanoseconds()

@@ -206,6 +206,7 @@ package struct HostBoundary: Sendable {
 
     /// Restores rules that are missing. Returns a report if another program had changed some.
     package mutating func repair() -> HostReport? {
+        if fileProblem != nil { save() }
         enforce()
         let names = exchange(&repaired, with: []).compactMap(interfaceName)
         if names.isEmpty { return nil }
@@ -251,6 +252,6 @@ package struct HostBoundary: Sendable {
             if written != bytes.count { throw SystemError(written < 0 ? errno : ENOSPC, action) }
             if rename(temporary, file) < 0 { throw SystemError(errno, action) }
             fileProblem = nil
-        } catch { fileProblem = "\(error)" }
+        } catch { fileProblem = "\(error): free space there, or mount it writable" }
     }
 }

@@ -32,6 +32,20 @@ package final class UnderlayDaemon: Sendable {
         }
     }
 
+    /// Chooses the directory for the daemon's files. A running daemon keeps its directory.
+    ///
+    /// - Parameter spare: on a file system in memory. It is used until the next boot if `usual` takes no writes.
+    package static func directory(_ usual: String, spare: String) -> String {
+        if access(spare, F_OK) == 0 { return spare }
+        if access(usual, F_OK) == 0, (try? UnderlayProcess(usual))?.runs == true { return usual }
+        let probe = usual + ".probe"
+        defer { unlink(probe) }
+        return (try? writeFile(String(repeating: " ", count: probeBytes), to: probe)) == nil ? spare : usual
+    }
+
+    /// Room for the files of a start.
+    private static let probeBytes = 64 << 10
+
     /// Stops watching the daemon, which continues to run.
     package func close() { thread.close() }
 

@@ -139,6 +139,7 @@ struct UnderlayProcess: Sendable {
     }
 
     private func note(_ addresses: Set<IPAddress>) throws {
+        guard addresses != addedAddresses else { return }
         try writeFile(addresses.sorted().map(\.description).joined(separator: " "), to: addressFile)
     }
 

@@ -35,7 +35,10 @@ struct UnderlayRun: Sendable {
             for family in ["ipv4", "ipv6"] { setSysctl("net/\(family)/fib_multipath_hash_policy", "1") }
         }
         if daemon.runs {
-            try write(UnderlayProcess.cards(plan.peers, known: cards))
+            // On a full disk the daemon keeps its configuration, and later steps try again.
+            do { try write(UnderlayProcess.cards(plan.peers, known: cards)) } catch let error as SystemError {
+                configurationFailure = "\(error)"
+            }
             reconfigure()
             supervisor.started(now: monotonicNanoseconds())
         } else {

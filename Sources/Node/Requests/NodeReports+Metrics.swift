@@ -172,7 +172,7 @@ extension NodeReports {
         guard let journal = flowState.journalStatus else { return }
         text.gauge("selvage_journal_load_seconds", "Time it took to restore the journal.", [.init(journal.loadSeconds)])
         text.gauge(
-            "selvage_journal_failed", "1 after writing the journal has failed.", journal.problem == nil ? 0 : 1)
+            "selvage_journal_failed", "1 while the journal can't be written.", journal.problem == nil ? 0 : 1)
     }
 
     private func writeReplication(_ text: inout MetricsText) {

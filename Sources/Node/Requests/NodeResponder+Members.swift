@@ -140,7 +140,8 @@ extension NodeResponder {
         let status = try await replica.status()
         let known = await leaderKnowledge() ?? [:]
         let left = status.members.voters.filter { $0 != id }
-        let alive = left.filter { voter in
+        let unfit = Set(status.shortfalls.filter { !$0.isDown }.map(\.node))
+        let alive = left.filter { !unfit.contains($0) }.filter { voter in
             voter == replica.id || voter == status.agreement.leader
                 || (known[voter.description]?.silenceSeconds).map { $0 < PeerKnowledge.downSeconds } ?? false
         }
@@ -225,7 +226,9 @@ extension NodeResponder {
             if wanted == leader { return target }
         } else {
             let known = await leaderKnowledge() ?? [:]
-            let others = status.members.voters.filter { $0 != leader }
+            let voters = status.members.voters.filter { $0 != leader }
+            let fit = voters.filter { voter in !status.shortfalls.contains { $0.node == voter } }
+            let others = fit.isEmpty ? voters : fit
             guard
                 let best = others.max(by: { (known[$0.description]?.match ?? 0) < (known[$1.description]?.match ?? 0) })
             else { throw StoreRefusal.refused("there is no other voter", "let another node join first") }

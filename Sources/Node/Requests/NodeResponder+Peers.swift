@@ -10,6 +10,7 @@ import TLS
 import Wire
 
 /// Requests between nodes besides the messages of the log's replication. The cases name the contents: request -> answer.
+/// The store answers number 40 itself (`MemberCheck`).
 enum PeerMethod: UInt8 {
     /// Wait until a revision is in force: revision, timeout in milliseconds -> 1, or 0 after the timeout.
     case await = 1

@@ -129,6 +129,12 @@ extension Replica {
         if let full = alarms.first(.disk) {
             return submission.answer.fail(.refused(full.cause, "free some space, then try again"))
         }
+        // This node couldn't apply the change, so its client would get no answer.
+        if let trouble = diskTrouble { return submission.answer.fail(.refused(trouble.cause, trouble.remedy)) }
+        // The cluster must not record a start that the disk lacks: the next start would pass for a restore.
+        guard logWriter.isStartStored else {
+            return submission.answer.fail(.refused("this node waits for its disk", "try again, or ask another node"))
+        }
         submissions[submission.serial] = submission
         sendToLeader(submission.serial)
     }

@@ -18,15 +18,8 @@ extension Replica {
         case .openSnapshot(let peer):
             let first = raft.base.position.index + 1
             stateApplier.read { [self] state in
-                snapshots.open(state, first: first) { [self] result in
-                    loop.execute { [self] in
-                        switch result {
-                        case .success(let info): step(.opened(info, to: peer))
-                        // Raft requests it again if the member still lacks it after some heartbeats.
-                        case .failure(let error):
-                            log("warning: can't make a snapshot for \(transport.name(of: peer)): \(error)")
-                        }
-                    }
+                snapshots.open(state, first: first) { [self] info in
+                    loop.execute { [self] in step(.opened(info, to: peer)) }
                 }
             }
         case .readChunk(let peer, let position, let offset, let limit):
@@ -39,12 +32,11 @@ extension Replica {
                     }
                 }
             }
-        case .closeSnapshot: break
-        case .storeChunk(_, let offset, let data):
-            snapshots.store(data, offset: offset) { [self] error in halt("\(error)") }
+        case .closeSnapshot: if !raft.isSendingSnapshots { snapshots.close() }
+        case .storeChunk(_, let offset, let data): snapshots.store(data, offset: offset)
         case .install(let info): install(info)
         case .discard(let info):
-            logWriter.discard(info) { [self] error in if let error { halt("\(error)") } }
+            logWriter.discard(info) { [self] error in if let error { halt(error) } }
         case .stop(let reason): stopped(reason)
         }
     }
@@ -53,7 +45,7 @@ extension Replica {
         // The log's thread may take this processor at once, and other members have the longer way.
         transport.flush()
         logWriter.write(write) { [self] error in
-            if let error { return halt("\(error)") }
+            if let error { return halt(error) }
             loop.execute { [self] in
                 step(.written(write.number))
                 proposeAfterRound()
@@ -71,17 +63,19 @@ extension Replica {
         transport.send(message)
     }
 
-    /// Installs a received snapshot: first the state, durably, then the log. After a crash between the two, `reconcile` repairs
+    /// Installs a received snapshot: first the state, durably, then the log. After a crash between the two, ``StoredFiles`` repairs
     /// the log at the next start.
     private func install(_ info: SnapshotInfo) {
         snapshots.finish(info) { [self] result in
             switch result {
-            case .failure(let error): halt("\(error)")
+            case .failure(let error):
+                halt(
+                    "\(error)", remedy: "upgrade this node if the leader is newer; otherwise systemctl restart selvage")
             case .success(let state):
-                stateApplier.install(state) { [self] problem in
-                    if let problem { return halt(problem) }
+                stateApplier.install(state) { [self] error in
+                    if let error { return halt(error) }
                     logWriter.install(info) { [self] error in
-                        if let error { return halt("\(error)") }
+                        if let error { return halt(error) }
                         notify(.all)
                         loop.execute { [self] in
                             step(.installed(info))

@@ -34,6 +34,7 @@ extension Replica {
     private var flushTicks: Int { min(max(20, unflushed / 10), 100) }
 
     func step(_ input: Input) {
+        loop.preconditionInEventLoop()
         countTicks()
         take(input)
         if !input.isHeartbeat { wake(in: 1) }
@@ -87,6 +88,7 @@ extension Replica {
         tickSubmissions()
         tickBarriers()
         reconcileMembers()
+        watchIfDue()
         if ticksSinceFlush >= flushTicks, unflushed > 0 {
             (ticksSinceFlush, unflushed) = (0, 0)
             stateApplier.flushLater()

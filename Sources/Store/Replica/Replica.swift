@@ -32,6 +32,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         package var bootstrap: [Transaction.Operation] = []
         /// Limits and timeouts of the consensus. A tick is 10 ms.
         package var options = RaftOptions()
+        /// The refusal that made the node start again, if it did.
+        package var outdatedStart: OutdatedStart?
 
         package init(
             directory: String, identity: PeerIdentity, listen: (host: String, port: Int), address: String,
@@ -52,7 +54,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let transport: PeerTransport
     let logWriter: LogWriter
     let stateApplier: StateApplier
-    let snapshots: SnapshotFiles
+    let snapshots: SnapshotTransfers
     let log: @Sendable (String) -> Void
     package let epoch: UInt64
 
@@ -77,6 +79,9 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     var transfers: [UInt64: EventLoopPromise<Void>] = [:]
     var readable: [(index: LogIndex, barrier: Barrier)] = []
     var stopReason: String?
+    /// The remedy for a stop that the replica has asked of ``Raft``.
+    private var haltRemedy: String?
+    var watch = Watch()
     var leaderSeen = NIODeadline.now()
     var isBootstrapping = false
     var clock = TickClock(now: .now())
@@ -118,61 +123,28 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         self.configuration = configuration
         self.log = log
         alarms = AlarmBoard(log: log)
-        let logStore = try LogStore(path: configuration.directory + "/log.db", owner: configuration.identity)
-        var contents = try logStore.load()
-        let store = try StateStore(path: configuration.directory + "/state.db")
-        var state = try store.load()
-        try Replica.reconcile(&contents, logStore, state)
-        // The first members of a cluster aren't in any entry.
-        if state.applied == contents.base.position { state.members = contents.base.members }
-        epoch = try logStore.beginEpoch()
+        var files = try StoredFiles(
+            directory: configuration.directory, owner: configuration.identity, after: configuration.outdatedStart,
+            say: log)
+        logWriter = try LogWriter(files)
+        if files.isOnlyVoter, files.store == nil || !logWriter.isStartStored { files.applyLog() }
+        if files.isOnlyVoter, files.isLogLost { watch.lostLog = (files.state.applied.index, Watch.lostLogRounds) }
+        let contents = files.contents
+        epoch = contents.epoch
         let run = Cryptography.randomID()
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         loop = group.next()
         raft = Raft(
             id: configuration.identity.node, hard: contents.hard, snapshot: contents.base, entries: contents.entries,
-            applied: state.applied.index, options: configuration.options, seed: Cryptography.randomID())
+            applied: files.state.applied.index, options: configuration.options, seed: Cryptography.randomID())
         transport = PeerTransport(
             loop: loop, own: configuration.identity, epoch: epoch, run: run, program: configuration.program,
             credentials: configuration.credentials, log: log)
         transport.ownAddress = configuration.address
         transport.changeAddresses { $0.configured = configuration.peers }
-        logWriter = try LogWriter(logStore)
-        stateApplier = try StateApplier(store: store, state: state)
-        snapshots = try SnapshotFiles(directory: configuration.directory)
-    }
-
-    /// Replaces the log if the state comes from a snapshot that the log doesn't know. This happens if the last run ended
-    /// between installing the two. Throws if the state can't belong to the log.
-    private static func reconcile(
-        _ contents: inout LogStore.Contents, _ log: LogStore, _ state: ClusterState
-    ) throws(StoreError) {
-        let last = contents.entries.last?.position ?? contents.base.position
-        if state.applied.index > last.index {
-            let info = SnapshotInfo(position: state.applied, members: state.members)
-            try log.install(info)
-            contents.base = info
-            contents.entries = []
-            return
-        }
-        guard state.applied.index >= contents.base.position.index else {
-            throw .mismatch(
-                "the state ends at entry \(state.applied.index), the log begins at \(contents.base.position.index + 1)")
-        }
-        let term =
-            state.applied.index == contents.base.position.index
-            ? contents.base.position.term
-            : contents.entries[Int(state.applied.index - contents.base.position.index - 1)].term
-        if term == state.applied.term { return }
-        // A state holds only committed entries. So it comes from a snapshot, and the log's entries were never committed.
-        guard state.applied.term > term else {
-            throw .mismatch(
-                "entry \(state.applied.index) is of term \(state.applied.term) in the state and \(term) in the log")
-        }
-        let info = SnapshotInfo(position: state.applied, members: state.members)
-        try log.install(info)
-        contents.base = info
-        contents.entries = []
+        transport.isStartStored = { [logWriter] in logWriter.isStartStored }
+        stateApplier = try StateApplier(files)
+        snapshots = try SnapshotTransfers(directory: configuration.directory)
     }
 
     /// Starts listening and joins the consensus.
@@ -189,7 +161,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                     if !changes.cluster { notify(changes) }
                 },
                 durable: { [self] index in loop.execute { [self] in step(.compact(index)) } },
-                failed: { [self] reason in halt(reason) }))
+                failed: { [self] reason, remedy in halt(reason, remedy: remedy) }))
+        stateApplier.flushLater()
         transport.onMessage = { [unowned self] message in
             step(.receive(message))
             proposeAfterRound()
@@ -201,6 +174,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         transport.onRefusal = { [unowned self] number, refusal in refused([.local(number)], refusal) }
         transport.onLost = { [unowned self] node in step(.lost(node)) }
         transport.onConnected = { [unowned self] _ in retrySubmissions() }
+        transport.onCheck = { [unowned self] node, bytes in answerCheck(of: node, bytes) }
         try await loop.submit { [self] in
             follow(stateApplier.state)
             return transport.listener.listen(host: configuration.listen.host, port: configuration.listen.port)
@@ -221,13 +195,17 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         .get()
     }
 
-    /// Leaves the consensus, then completes all writes and closes the files.
+    /// Leaves the consensus, then completes all writes and closes the files. A disk that hangs is left as in a crash.
     ///
     /// The event loop stays, because the process ends next: late callbacks, such as of name lookups, still need it.
     package func close() async {
         await retire()
-        logWriter.finish()
-        stateApplier.finish()
+        logWriter.close()
+        stateApplier.close()
+        let deadline = ContinuousClock.now + .seconds(StoreLimits.syncSeconds)
+        for thread in [logWriter.thread, stateApplier.thread] where !(await thread.join(until: deadline)) {
+            log("warning: the disk of \(configuration.directory) doesn't answer: stopping without it")
+        }
         snapshots.stop()
     }
 
@@ -272,6 +250,12 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         loop.execute { [self] in transport.onStart = body }
     }
 
+    /// Calls `body` when another node refuses the number of this start. The node has to start again, with
+    /// ``Configuration/outdatedStart``. `body` must not block.
+    package func onOutdatedStart(_ body: @escaping @Sendable (OutdatedStart) -> Void) {
+        loop.execute { [self] in transport.onOutdatedStart = body }
+    }
+
     /// Sets the handler for requests of other nodes.
     package func answer(_ body: @escaping @Sendable (NodeID, UInt8, [UInt8]) async throws -> [UInt8]) async throws {
         try await loop.submit { [self] in transport.onRequest = body }.get()
@@ -314,31 +298,38 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                     ? Double((NIODeadline.now() - leaderSeen).nanoseconds) / 1e9 : nil,
                 counters: transport.counters, refusals: transport.listener.recentRefusals,
                 alarms: alarms.all.filter(\.kind.isClusterAlarm).map(\.text), digests: stateApplier.knownDigests,
-                stopped: stopReason)
+                stopped: stopReason, shortfalls: shortfalls)
         }
         .get()
     }
 
     /// Ends this node's part in the consensus for good, because its answers could be wrong from now on. Forwarding continues.
-    func halt(_ reason: String) {
+    func halt(_ reason: String, remedy: String) {
         loop.execute { [self] in
             guard stopReason == nil else { return }
+            haltRemedy = remedy
             step(.halt(reason))
         }
     }
 
+    func halt(_ error: StoreError) { halt("\(error)", remedy: Replica.diskRemedy) }
+
+    static let diskRemedy = "check the disk (dmesg), then systemctl restart selvage"
+
     func stopped(_ reason: String) {
-        stopReason = reason
-        log("error: this node no longer takes part in the cluster: \(reason)")
-        alarms.raise(
-            Alarm(
-                .stopped, "this node no longer takes part in the cluster: \(reason)",
-                remedy: "mend that, then systemctl restart selvage"))
-        failWaiting(.stopped(reason))
+        // Raft stops by itself only if two members disagree on what was decided.
+        let remedy =
+            haltRemedy
+            ?? "its history isn't the cluster's, as after disks were restored: "
+            + "selvage cluster remove \(transport.name(of: id)), then empty its directory and let it join again"
+        stopReason = "\(reason): \(remedy)"
+        alarms.raise(Alarm(.stopped, "this node no longer takes part in the cluster: \(reason)", remedy: remedy))
+        failWaiting(.stopped("\(reason): \(remedy)"))
     }
 
     func changed(_ status: Status) {
         acknowledgedElsewhere.store(status.role == .leader ? raft.last.index : .max, ordering: .releasing)
+        if status.leader != nil { transport.isFresh = false }
         leadership.withLock { $0 = status }
         if status.leader != announced?.leader || status.role != announced?.role {
             switch status.role {

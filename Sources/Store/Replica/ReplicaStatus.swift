@@ -33,6 +33,8 @@ package struct ReplicaStatus: Sendable {
     package var digests: [(index: LogIndex, digest: StateDigest)]
     /// The reason why it left the consensus; `nil` while it takes part.
     package var stopped: String?
+    /// Members that the cluster can't rely on.
+    package var shortfalls: [Shortfall] = []
 
     /// A leader's view of another member, and this node's connection to it.
     package struct Peer: Sendable {

@@ -5,12 +5,12 @@ import Synchronization
 import Topology
 import Wire
 
-/// The applied state. Entries are applied as jobs of a ``SerialThread``, and readers get the latest value.
+/// The applied state. Entries are applied as jobs of a ``DiskThread``, and readers get the latest value.
 final class StateApplier: Sendable {
     /// Entries are applied in place, so that only values held by readers are copied. A reader waits for one entry at most.
     private let current: Mutex<ClusterState>
     private let appliedIndex: Atomic<LogIndex>
-    private let thread: SerialThread
+    let thread: DiskThread
     private let store: Box
     let history = History()
     /// Digests of the state at entries whose index is a multiple of ``digestInterval``, latest last.
@@ -29,8 +29,8 @@ final class StateApplier: Sendable {
         var done: @Sendable ([Applied]) -> Void
         /// The state is durable up to this entry. Called from time to time.
         var durable: @Sendable (LogIndex) -> Void
-        /// This node must leave the consensus.
-        var failed: @Sendable (String) -> Void
+        /// This node must leave the consensus: the reason and the remedy.
+        var failed: @Sendable (String, String) -> Void
     }
 
     /// Sets the callbacks. Must be called before anything is applied.
@@ -38,29 +38,56 @@ final class StateApplier: Sendable {
 
     /// The database and the changes that it lacks.
     private final class Box: @unchecked Sendable {  // confined to jobs of `thread`
-        private var open: StateStore?
+        var open: StateStore?
+        let path: String
+        /// Whether the file has to be written as a whole: it is new, or ``dirty`` doesn't list all that it lacks.
+        var needsAll: Bool
+        /// The error after which nothing may be written.
+        var failure: StoreError?
         var dirty = PendingRows()
         var checkpointed: LogIndex = 0
         /// Bytes of entries applied since the last checkpoint.
         var bytes = 0
         /// The last entry that the database has.
         var flushed: LogIndex = 0
-        init(_ store: StateStore) { open = store }
 
-        var store: StateStore {
-            get throws(StoreError) {
-                guard let open else { throw .malformed("use of a state that is closed") }
-                return open
+        init(_ files: StoredFiles) {
+            open = files.store
+            path = files.statePath
+            needsAll = files.store == nil || files.isStateAhead
+        }
+
+        /// Brings the file up to a state. A file that turns out to be damaged is replaced.
+        func write(_ state: ClusterState) throws(StoreError) {
+            if let failure { throw failure }
+            do throws(StoreError) { try writeRows(state) } catch {
+                guard error.isDamage else { throw error }
+                open = nil
+                needsAll = true
+                Files.setAside(database: path)
+                try writeRows(state)
             }
         }
-        func close() { open = nil }
+
+        private func writeRows(_ state: ClusterState) throws(StoreError) {
+            if open == nil { open = try StateStore(path: path) }
+            if needsAll {
+                try open?.replace(with: state)
+            } else {
+                try open?.write(dirty, of: state)
+            }
+            needsAll = false
+            dirty = PendingRows()
+            flushed = state.applied.index
+        }
     }
 
-    init(store: StateStore, state: ClusterState) throws(SystemError) {
+    init(_ files: StoredFiles) throws(SystemError) {
+        let state = files.state
         current = Mutex(state)
         appliedIndex = Atomic(state.applied.index)
-        self.store = Box(store)
-        thread = try SerialThread("sel-state")
+        self.store = Box(files)
+        thread = try DiskThread("sel-state")
         self.store.checkpointed = state.applied.index
         self.store.flushed = state.applied.index
         history.reset(to: state.topology.revision)
@@ -113,7 +140,7 @@ final class StateApplier: Sendable {
             return waiting
         }
         applyNow(entries)
-        if store.dirty.objects.count > StateApplier.dirtyLimit { flush() }
+        if store.dirty.objects.count > StateApplier.dirtyLimit, thread.activity.failure == nil { flush() }
     }
 
     private func applyNow(_ entries: [Entry]) {
@@ -141,8 +168,7 @@ final class StateApplier: Sendable {
                 applied.append(result)
             } catch {
                 outlets.failed(
-                    "entry \(entry.index) can't be applied: \(error)\n    upgrade this node: it can't skip the entry"
-                )
+                    "entry \(entry.index) can't be applied: \(error)", "upgrade this node: it can't skip the entry")
                 break
             }
         }
@@ -155,22 +181,26 @@ final class StateApplier: Sendable {
         thread.add { [self] in flush() }
     }
 
+    /// Rows that the disk doesn't take stay pending, and the log keeps their entries.
     private func flush() {
         let state = self.state
-        guard state.applied.index > store.flushed else { return }
-        do throws(StoreError) {
-            try store.store.write(store.dirty, of: state)
-            store.dirty = PendingRows()
-            store.flushed = state.applied.index
-            guard
-                state.applied.index >= store.checkpointed + StoreLimits.checkpointEntries
-                    || store.bytes > StoreLimits.checkpointBytes
-            else { return }
-            try store.store.makeDurable()
+        guard state.applied.index > store.flushed || store.needsAll || thread.activity.failure != nil else { return }
+        let isCheckpointDue =
+            state.applied.index >= store.checkpointed + StoreLimits.checkpointEntries
+            || store.bytes > StoreLimits.checkpointBytes
+        let failure = thread.attempt { () throws(StoreError) in
+            try store.write(state)
+            if isCheckpointDue { try store.open?.makeDurable() }
+        }
+        if let failure {
+            guard !failure.isUnwritable else { return }
+            store.failure = failure
+            outlets.withLock { $0 }?.failed("\(failure)", Replica.diskRemedy)
+        } else if isCheckpointDue {
             store.bytes = 0
             store.checkpointed = state.applied.index
             outlets.withLock { $0 }?.durable(state.applied.index)
-        } catch { outlets.withLock { $0 }?.failed("\(error)") }
+        }
     }
 
     private func note(_ index: LogIndex, _ digest: StateDigest) {
@@ -180,33 +210,32 @@ final class StateApplier: Sendable {
         }
     }
 
-    /// Replaces the whole state, durably.
-    func install(_ state: ClusterState, done: @escaping @Sendable (String?) -> Void) {
+    /// Replaces the whole state, durably. Waits for room on the disk.
+    func install(_ state: ClusterState, done: @escaping @Sendable (StoreError?) -> Void) {
         thread.add { [self] in
-            do throws(StoreError) {
-                try store.store.replace(with: state)
-                store.dirty = PendingRows()
-                store.checkpointed = state.applied.index
-                store.flushed = state.applied.index
-                current.withLock { $0 = state }
-                appliedIndex.store(state.applied.index, ordering: .releasing)
-                history.reset(to: state.topology.revision)
-                digests.withLock { $0.removeAll() }
-                done(nil)
-            } catch { done("\(error)") }
+            store.needsAll = true
+            store.failure = thread.persist { () throws(StoreError) in try store.write(state) }
+            if let failure = store.failure { return done(failure) }
+            store.checkpointed = state.applied.index
+            current.withLock { $0 = state }
+            appliedIndex.store(state.applied.index, ordering: .releasing)
+            history.reset(to: state.topology.revision)
+            digests.withLock { $0.removeAll() }
+            done(nil)
         }
     }
 
-    /// Writes everything durably and closes the file, for an orderly shutdown.
-    func finish() {
-        thread.add { [self] in
-            try? store.store.write(store.dirty, of: state)
-            store.dirty = PendingRows()
-            try? store.store.makeDurable()
-            store.close()
+    /// Writes everything durably and closes the file, for an orderly shutdown. The log has what the disk doesn't take.
+    func close() {
+        thread.close { [self] in
+            _ = thread.attempt { () throws(StoreError) in
+                try store.write(state)
+                try store.open?.makeDurable()
+            }
+            store.failure = .malformed("use of a state that is closed")
+            store.open = nil
+            outlets.withLock { $0 = nil }
         }
-        thread.finish()
-        outlets.withLock { $0 = nil }
     }
 }
 

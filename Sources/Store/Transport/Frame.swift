@@ -41,6 +41,10 @@ enum Frame: Sendable {
         var program: String
         /// The address where the sender listens, as `address:port`. The receiver uses it while it knows no other.
         var address: String
+        /// Whether the sender's disk has the number of this start. Versions before 0.4 don't start otherwise.
+        var isStored = true
+        /// Whether this run has had no leader yet, so that the cluster's state can't have its number from it.
+        var isFresh = false
     }
 
     /// Two connections lead to each node, so that urgent frames never wait behind large ones.
@@ -54,6 +58,8 @@ enum Frame: Sendable {
     struct Welcome: Sendable, Equatable {
         /// The reason for a refusal; empty if the sender is accepted.
         var refusal: String
+        /// The random number of the answering node's run; 0 from versions before 0.4.
+        var run: UInt64 = 0
     }
 
     func encode(into buffer: inout ByteBuffer) {
@@ -70,9 +76,12 @@ enum Frame: Sendable {
             out.number(hello.lane.rawValue)
             out.text(hello.program)
             out.text(hello.address)
+            out.flag(hello.isStored)
+            out.flag(hello.isFresh)
         case .welcome(let welcome):
             out.number(UInt8(2))
             out.text(welcome.refusal)
+            out.number(welcome.run)
         case .message(let bytes):
             out.number(UInt8(3))
             out.raw(bytes)
@@ -119,11 +128,13 @@ enum Frame: Sendable {
             self = .hello(
                 Hello(
                     cluster: cluster, from: from, to: to, epoch: epoch, run: run, lane: lane,
-                    program: try reader.text(), address: try reader.text()))
+                    program: try reader.text(), address: try reader.text(),
+                    isStored: reader.isAtEnd ? true : try reader.flag(),
+                    isFresh: reader.isAtEnd ? false : try reader.flag()))
             // A later version may add fields.
             return
         case 2:
-            self = .welcome(Welcome(refusal: try reader.text()))
+            self = .welcome(Welcome(refusal: try reader.text(), run: reader.isAtEnd ? 0 : try reader.number()))
             return
         case 3: self = .message(try reader.raw(reader.left))
         case 4: self = .proposal(number: try reader.number(), try reader.raw(reader.left))

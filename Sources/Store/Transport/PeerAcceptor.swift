@@ -12,7 +12,7 @@ final class InboundPeer: ChannelInboundHandler {
     let source: String
     private var identity: PeerIdentity?
     private(set) var validity: CertificateValidity?
-    private var isKnown = false
+    private(set) var isKnown = false
     private var isSuperseded = false
     private var timer: Scheduled<Void>?
     private(set) var context: ChannelHandlerContext?
@@ -60,13 +60,13 @@ final class InboundPeer: ChannelInboundHandler {
         guard let validity, transport.accepts(validity, of: identity.node) else {
             return welcome(refusal: CertificateValidity.outdated)
         }
-        transport.listener.admit(hello, identity) { [self] refusal in welcome(refusal: refusal) }
+        transport.listener.admit(hello, identity, source: source) { [self] refusal in welcome(refusal: refusal) }
     }
 
     private func welcome(refusal: String?) {
         guard let context else { return }
         var buffer = context.channel.allocator.buffer(capacity: 256)
-        Frame.welcome(.init(refusal: refusal ?? "")).encode(into: &buffer)
+        Frame.welcome(.init(refusal: refusal ?? "", run: transport.run)).encode(into: &buffer)
         context.writeAndFlush(NIOAny(buffer), promise: nil)
         if let refusal { return end(context, refusal) }
         isKnown = true

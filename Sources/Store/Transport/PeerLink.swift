@@ -30,6 +30,8 @@ final class PeerLink {
         var host = ""
         /// The other node's certificate, once the lane is ready.
         var validity: CertificateValidity?
+        /// The run that answered, once the lane is ready.
+        var run: UInt64 = 0
         var isReady = false
         var isConnecting = false
         /// Frames that wait for the connection.
@@ -55,7 +57,11 @@ final class PeerLink {
     /// Whether all lanes that are open or opening lead to this address.
     func uses(only host: String) -> Bool { lanes.allSatisfy { !$0.isReady && !$0.isConnecting || $0.host == host } }
 
+    /// The run that answers at the node's address: `nil` without a connection, 0 if its version doesn't tell.
+    var resident: UInt64? { isConnected ? lanes[0].run : nil }
+
     func send(_ frame: Frame, _ lane: Frame.Lane) {
+        transport.loop.preconditionInEventLoop()
         let index = Int(lane.rawValue)
         let buffer = transport.encode(frame)
         guard lanes[index].queuedBytes + buffer.readableBytes <= StoreLimits.queuedBytes else {
@@ -107,7 +113,6 @@ final class PeerLink {
         guard let lane = Frame.Lane(rawValue: UInt8(index)) else { return }
         let bound = NIOLoopBound(self, eventLoop: transport.loop)
         let credentials = transport.credentials
-        let hello = transport.hello(to: id, lane)
         ClientBootstrap(group: transport.loop).connectTimeout(.milliseconds(700))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(PeerTransport.userTimeout.0, value: PeerTransport.userTimeout.1)
@@ -118,7 +123,7 @@ final class PeerLink {
                     try channel.pipeline.syncOperations.addHandlers([
                         TLSHandler(credentials.client, .client, handshakeTimeout: StoreLimits.helloTimeout),
                         ByteToMessageHandler(decoder),
-                        LinkHandler(link, index, generation, hello, decoder),
+                        LinkHandler(link, index, generation, lane, decoder),
                     ])
                 }
             }
@@ -141,11 +146,12 @@ final class PeerLink {
     }
 
     /// The other node accepted this one.
-    fileprivate func welcomed(_ index: Int, _ generation: Int, _ validity: CertificateValidity?) {
+    fileprivate func welcomed(_ index: Int, _ generation: Int, _ validity: CertificateValidity?, run: UInt64) {
         guard lanes[index].generation == generation, let channel = lanes[index].channel else { return }
         lanes[index].isConnecting = false
         lanes[index].isReady = true
         lanes[index].validity = validity
+        lanes[index].run = run
         lanes[index].failures = 0
         problem = nil
         logged = []
@@ -157,6 +163,12 @@ final class PeerLink {
         lanes[index].queue.removeAll()
         channel.flush()
         if index == 0 { transport.connected(id) }
+    }
+
+    fileprivate func hello(_ lane: Frame.Lane) -> Frame { transport.hello(to: id, lane) }
+
+    fileprivate func refused(_ reason: String) {
+        if let outdated = OutdatedStart(refusal: reason) { transport.outdated(outdated, by: id) }
     }
 
     fileprivate func fail(_ index: Int, _ generation: Int, _ reason: String) {
@@ -227,18 +239,18 @@ private final class LinkHandler: ChannelInboundHandler {
     private let link: PeerLink
     private let index: Int
     private let generation: Int
-    private let hello: Frame
+    private let lane: Frame.Lane
     private let decoder: FrameDecoder
     private var failure: String?
     private var validity: CertificateValidity?
     private var isWelcome = false
     private var timer: Scheduled<Void>?
 
-    init(_ link: PeerLink, _ index: Int, _ generation: Int, _ hello: Frame, _ decoder: FrameDecoder) {
+    init(_ link: PeerLink, _ index: Int, _ generation: Int, _ lane: Frame.Lane, _ decoder: FrameDecoder) {
         self.link = link
         self.index = index
         self.generation = generation
-        self.hello = hello
+        self.lane = lane
         self.decoder = decoder
     }
 
@@ -259,7 +271,7 @@ private final class LinkHandler: ChannelInboundHandler {
             return context.close(promise: nil)
         }
         var buffer = context.channel.allocator.buffer(capacity: 256)
-        hello.encode(into: &buffer)
+        link.hello(lane).encode(into: &buffer)
         context.writeAndFlush(NIOAny(buffer), promise: nil)
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         timer = context.eventLoop.scheduleTask(in: StoreLimits.helloTimeout) {
@@ -288,6 +300,7 @@ private final class LinkHandler: ChannelInboundHandler {
         }
         guard welcome.refusal.isEmpty else {
             failure = "it refuses this node: \(welcome.refusal)"
+            link.refused(welcome.refusal)
             return context.close(promise: nil)
         }
         isWelcome = true
@@ -295,7 +308,9 @@ private final class LinkHandler: ChannelInboundHandler {
         decoder.trust()
         // This frame may arrive before `connect` has completed and set the channel.
         let bound = NIOLoopBound(link, eventLoop: context.eventLoop)
-        context.eventLoop.execute { [index, generation, validity] in bound.value.welcomed(index, generation, validity) }
+        context.eventLoop.execute { [index, generation, validity] in
+            bound.value.welcomed(index, generation, validity, run: welcome.run)
+        }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -16,15 +16,15 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     private var unidentified: [ObjectIdentifier: String] = [:]
     /// The latest start of each node according to the cluster's state.
     var epochs: [NodeID: UInt64] = [:]
-    /// The latest start of each node that has connected.
-    private var latestStarts: [NodeID: (epoch: UInt64, run: UInt64, program: String)] = [:]
+    /// The starts of each node that has connected.
+    private var ledgers: [NodeID: StartLedger] = [:]
     /// The latest refused connections with reasons, newest last.
     private(set) var recentRefusals: [String] = []
     private var logBudget = LogBudget()
 
     init(_ transport: PeerTransport) { self.transport = transport }
 
-    func program(of id: NodeID) -> String? { latestStarts[id]?.program }
+    func program(of id: NodeID) -> String? { ledgers[id]?.admitted?.program }
 
     func listen(host: String, port: Int) -> EventLoopFuture<any Channel> {
         ServerBootstrap(group: transport.loop).serverChannelOption(.backlog, value: 256)
@@ -66,8 +66,11 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     }
 
     /// Decides whether to accept a node. `answer` gets the reason for a refusal, or `nil`. Refused are other clusters, removed
-    /// nodes, copied ids and restored disks. The latter two show by the numbers of start and run.
-    func admit(_ hello: Frame.Hello, _ identity: PeerIdentity, _ answer: @escaping (String?) -> Void) {
+    /// nodes, copies and outdated starts. The ``StartLedger`` decides on the latter two.
+    func admit(
+        _ hello: Frame.Hello, _ identity: PeerIdentity, source: String, _ answer: @escaping (String?) -> Void
+    ) {
+        transport.loop.preconditionInEventLoop()
         let own = transport.own
         if hello.cluster != own.cluster || identity.cluster != own.cluster {
             return answer("wrong cluster: you belong to \(hello.cluster), this is \(own.cluster)")
@@ -85,42 +88,54 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             return answer(
                 "revoked: node \(hello.from) was removed from this cluster; wipe its directory and join as a new node")
         }
-        if let agreed = epochs[hello.from], hello.epoch < agreed {
-            return answer(
-                "restored disk: node \(hello.from) has already run start \(agreed), but you report start \(hello.epoch); wipe your directory and join as a new node"
-            )
+        let start = StartLedger.Start(
+            epoch: hello.epoch, run: hello.run, isStored: hello.isStored, isFresh: hello.isFresh, source: source,
+            program: hello.program)
+        // After a restart, the earlier run must have ended. Otherwise two hosts use the same id.
+        guard let earlier = otherRuns(than: start, of: hello.from).first else {
+            return answer(judge(start, of: hello.from, isLastAlive: false))
         }
-        guard let before = latestStarts[hello.from], before.run != hello.run else {
-            meet(hello)
-            return answer(nil)
-        }
-        if hello.epoch <= before.epoch {
-            return answer(
-                "copied id or restored disk: node \(hello.from) has already run start \(before.epoch), but you report start \(hello.epoch); wipe your directory and join as a new node"
-            )
-        }
-        // After a restart, the earlier run must have ended. Otherwise two nodes use the same id.
-        guard let old = inbound.values.first(where: { $0.hello?.run == before.run && $0.hello?.from == hello.from })
-        else {
-            meet(hello)
-            return answer(nil)
-        }
-        old.probe { [self] isAlive in
-            if isAlive {
-                return answer(
-                    "copied id: node \(hello.from) is running and connected already; wipe this copy's directory and let it join as a new node"
-                )
-            }
-            old.close()
-            meet(hello)
-            answer(nil)
+        earlier.probe { [self] isAlive in answer(judge(start, of: hello.from, isLastAlive: isAlive)) }
+    }
+
+    private func otherRuns(than start: StartLedger.Start, of id: NodeID) -> [InboundPeer] {
+        inbound.values.filter { $0.isKnown && $0.hello?.from == id && $0.hello?.run != start.run }
+    }
+
+    private func evidence(of id: NodeID) -> StartLedger.Evidence {
+        .init(host: transport.recordedHost(of: id), resident: transport.resident(of: id), agreed: epochs[id] ?? 0)
+    }
+
+    /// Admits a start, or returns the reason for its refusal.
+    private func judge(_ start: StartLedger.Start, of id: NodeID, isLastAlive: Bool) -> String? {
+        var evidence = evidence(of: id)
+        evidence.isLastAlive = isLastAlive
+        switch ledgers[id, default: StartLedger()].judge(start, evidence) {
+        case .copy:
+            // The next attempt succeeds if this is the original after all.
+            transport.callBack(id)
+            return StartLedger.copyMark
+                + "two hosts run as \(transport.name(of: id)), and the one at \(evidence.host ?? "its address") counts; "
+                + "on the other one: systemctl disable --now selvage"
+        case .outdated(let outdated):
+            return outdated.refusal
+                + "; from version 0.4 on it catches up by itself, an older one has to be removed and join again"
+        case .admit:
+            for earlier in otherRuns(than: start, of: id) { earlier.close() }
+            ledgers[id, default: StartLedger()].admit(start)
+            if !confirm(id) { transport.callBack(id) }
+            return nil
         }
     }
 
-    private func meet(_ hello: Frame.Hello) {
-        latestStarts[hello.from] = (hello.epoch, hello.run, hello.program)
-        let isNews = transport.starts.withLock { $0.updateValue(hello.epoch, forKey: hello.from) != hello.epoch }
+    /// Passes the admitted start of a node on to flow state and gossip, once it is known to be no copy's.
+    @discardableResult
+    func confirm(_ id: NodeID) -> Bool {
+        let evidence = evidence(of: id)
+        guard ledgers[id]?.confirm(evidence) == true, let epoch = ledgers[id]?.confirmed?.epoch else { return false }
+        let isNews = transport.starts.withLock { $0.updateValue(epoch, forKey: id) != epoch }
         if isNews { transport.onStart?() }
+        return true
     }
 
     func accepted(_ peer: InboundPeer) {
@@ -160,7 +175,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
 
     /// Closes the connections of a node that was removed.
     func forget(_ id: NodeID) {
-        latestStarts[id] = nil
+        ledgers[id] = nil
         transport.sources.withLock { $0[id] = nil }
         for peer in inbound.values where peer.hello?.from == id { peer.close() }
     }

@@ -65,6 +65,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     var onRefusal: ((UInt64, Refusal) -> Void)?
     var onConnected: ((NodeID) -> Void)?
     var onLost: ((NodeID) -> Void)?
+    /// Answers a ``MemberCheck`` on the loop, so that it says nothing about how busy the node's tasks are.
+    var onCheck: ((NodeID, [UInt8]) -> [UInt8])?
+    var onOutdatedStart: (@Sendable (OutdatedStart) -> Void)?
+    /// See ``Frame/Hello/isFresh``.
+    var isFresh = true
+    var isStartStored: () -> Bool = { true }
     var onRequest: (@Sendable (NodeID, UInt8, [UInt8]) async throws -> [UInt8])?
 
     init(
@@ -92,6 +98,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         addresses: [NodeID: (host: String, port: Int)], detours: [NodeID: String],
         down: [NodeID: Set<String>], names: [NodeID: String], removed: Set<NodeID>, epochs: [NodeID: UInt64]
     ) {
+        loop.preconditionInEventLoop()
         listener.epochs = epochs
         changeAddresses { known in
             known.recorded = addresses
@@ -147,6 +154,22 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     func name(of id: NodeID) -> String { names[id] ?? "node \(id)" }
     func isConnected(_ id: NodeID) -> Bool { links[id]?.isConnected ?? false }
     func problem(of id: NodeID) -> String? { links[id]?.problem }
+    /// The host of a node's address according to the cluster.
+    func recordedHost(of id: NodeID) -> String? { (addresses.recorded[id] ?? addresses.configured[id])?.host }
+    /// See ``PeerLink/resident``.
+    func resident(of id: NodeID) -> UInt64? { links[id]?.resident }
+
+    /// Finds out who answers at a node's address: opens the connection, or tests the open one by a frame without effect.
+    func callBack(_ id: NodeID) { send(.unknown(0), to: id, .urgent) }
+
+    /// Another node has refused the number of this start.
+    func outdated(_ start: OutdatedStart, by id: NodeID) {
+        guard start.latest >= epoch, let handler = onOutdatedStart.take() else { return }
+        log(
+            "warning: \(name(of: id)) knows start \(start.latest) of this node, and this is start \(epoch): starting again"
+        )
+        handler(start)
+    }
 
     /// Notes that a node has connected: it runs, and can be reached at the address that it names.
     func heard(_ hello: Frame.Hello) {
@@ -160,7 +183,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         .hello(
             Frame.Hello(
                 cluster: own.cluster, from: own.node, to: id, epoch: epoch, run: run, lane: lane, program: program,
-                address: ownAddress))
+                address: ownAddress, isStored: isStartStored(), isFresh: isFresh))
     }
 
     // MARK: - Sending
@@ -214,6 +237,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
 
     func connected(_ id: NodeID) {
         log("connected to \(name(of: id))")
+        listener.confirm(id)
         onConnected?(id)
     }
 
@@ -232,6 +256,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     func request(
         _ id: NodeID, method: UInt8, _ bytes: [UInt8], timeout: TimeAmount
     ) -> EventLoopFuture<[UInt8]> {
+        loop.preconditionInEventLoop()
         let promise = loop.makePromise(of: [UInt8].self)
         if isStopped {
             promise.fail(StoreRefusal.stopped("it is shutting down"))
@@ -255,6 +280,9 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     }
 
     private func answer(_ number: UInt64, _ method: UInt8, _ bytes: [UInt8], to id: NodeID) {
+        if method == MemberCheck.method, let onCheck {
+            return send(.response(number: number, isFailure: false, onCheck(id, bytes)), to: id, .bulk)
+        }
         guard let onRequest else { return }
         let promise = loop.makePromise(of: [UInt8].self)
         promise.completeWithTask { try await onRequest(id, method, bytes) }
@@ -275,6 +303,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     // MARK: - Receiving
 
     func received(_ frame: Frame, from id: NodeID) {
+        loop.preconditionInEventLoop()
         switch frame {
         case .message(let bytes):
             do throws(StoreError) {
@@ -312,6 +341,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     )
 
     func stop() {
+        loop.preconditionInEventLoop()
         isStopped = true
         listener.stop()
         for link in links.values { link.close() }
