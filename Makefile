@@ -92,6 +92,7 @@ cluster: build setup-test    ## real nodes; founding, failing, strangers, recove
 	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/doctor.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
@@ -127,7 +128,7 @@ kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }
 	SELVAGE=$(abspath $(BIN)) SELVAGE_TESTS=$(abspath .build/$(CONFIG)/selvagePackageTests.xctest) Tests/Kernel/run.sh $(DEPTH)
 
-guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic or neighbors)
+guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor or neighbors)
 	@.ci/setup guests
 	Tests/Guests/run.sh $(abspath $(BIN)) $(PART)
 	$(if $(PART),,Tests/Guests/firmware.sh $(abspath $(BIN)))

@@ -93,6 +93,9 @@ let package = Package(
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
+        // ... and what doctor's measurements mean.
+        room("Diagnosis", ["Wire", "Fields"], small),
+
         // ... and how requests arrive.
         room(
             "HTTP",
@@ -171,7 +174,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP", "Endpoints",
+                "HTTP", "Endpoints", "Diagnosis",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -189,12 +192,21 @@ let package = Package(
             "Runtimes", ["Wire", "Fields", "Topology", "Machines", "Store", "Endpoints", "API", "Linux", "Netlink"],
             small),
 
+        // ... and how hosts and the paths between them are measured.
+        room(
+            "Doctor",
+            [
+                "Wire", "Topology", "Consensus", "Diagnosis", "Store", "TLS", "HTTP", "API", "Linux", "Netlink",
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+            ], small),
+
         // Floor 8: one node.
         room(
             "Node",
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
-                "Datapath", "Manifest", "Machines", "Runtimes",
+                "Datapath", "Manifest", "Machines", "Runtimes", "Diagnosis", "Doctor",
                 "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API", "Founding",
                 "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
@@ -215,7 +227,7 @@ let package = Package(
             "Command",
             [
                 "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding",
-                "Lab",
+                "Lab", "Diagnosis", "Doctor",
                 "Machines",
                 "Gateway", "Linux", "Netlink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
@@ -253,6 +265,7 @@ let package = Package(
         tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
         tests("Consensus", ["ClusterSimulation"]),
         tests("Gossip", ["Wire"]),
+        tests("Diagnosis", ["Wire", "Fields", "Topology"]),
         tests("Health", ["Wire", "Topology", "FlowTables"]),
         tests("Gateway", ["Wire", "Topology", "Manifest", "Netlink", "Linux", "CLinux"]),
         tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
@@ -308,7 +321,7 @@ if let fuzzer {
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
                 "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
-                "Neutron",
+                "Neutron", "Diagnosis",
                 "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),
             ],

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Diagnosis
 import Endpoints
 import Fields
 import FoundationEssentials
@@ -11,7 +12,9 @@ import Topology
 struct NodeEndpoints {
     let node: any NodeInterface
 
-    var all: [Endpoint] { [health, ready, metrics, trace, release] + Questions.plain.map { $0.endpoint(of: node) } }
+    var all: [Endpoint] {
+        [health, ready, metrics, trace, release, examination] + Questions.plain.map { $0.endpoint(of: node) }
+    }
 
     private var health: Endpoint {
         Endpoint(
@@ -75,6 +78,16 @@ struct NodeEndpoints {
             let wasClosed = try await node.release(interface, on: call.query["host"] ?? node.name)
             return .json(["wasClosed": .boolean(wasClosed)] as Value)
         }
+    }
+
+    private var examination: Endpoint {
+        Endpoint(
+            method: .post, path: "/v1/node/examination", id: "node-examination", tag: "node",
+            summary: "Measure a host, and send probes from it to all other nodes. Takes up to 20 seconds.",
+            access: .operator, parameters: [.query("host", .string(), "The host. Default: this node's.")],
+            // The answer isn't specified: it is meant for `selvage doctor` and may change.
+            answers: [.init(status: 200, text: "The measurements.", schema: .any)], problems: [404, 502, 503]
+        ) { [node] call in try .json(try await node.examine(call.query["host"] ?? node.name)) }
     }
 
     /// Maximum number of services through which a trace follows a packet.

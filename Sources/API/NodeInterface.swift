@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Diagnosis
 import Endpoints
 import Fields
 import Linux
@@ -17,6 +18,8 @@ package protocol NodeInterface: ReplicatedNode {
     func forward(_ question: [UInt8], to host: String) async throws -> [UInt8]
     /// Returns the cluster's status as seen by this node and by the leader.
     func clusterStatus() async throws -> ClusterAnswer
+    /// Has the node of a host measure that host and its paths to all other nodes.
+    func examine(_ host: String) async throws -> HostFacts
 
     /// Whether an interface of this host leads to a machine.
     func isPresent(_ interface: String) -> Bool

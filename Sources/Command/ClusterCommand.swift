@@ -70,12 +70,16 @@ struct ClusterCommand: AsyncParsableCommand {
             discussion: "Exit status 1 when there is an alarm, 5 when there is no leader.")
         @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
+        @Flag(help: "Also end with 1 if a node isn't up, or can't be relied on.") var strict = false
 
         func perform() async throws {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
             try output.show(cluster) { ClusterPrinter.status(cluster, output) }
             if cluster.leader == nil { throw ExitCode(ExitStatus.unavailable) }
             if !cluster.alarms.isEmpty { throw ExitCode(ExitStatus.failed) }
+            if strict, cluster.nodes.contains(where: { $0.status != "up" || $0.shortfall != nil }) {
+                throw ExitCode(ExitStatus.failed)
+            }
         }
     }
 

@@ -15,7 +15,7 @@ package enum Commands {
     ]
     package static let why: [any ParsableCommand.Type] = [
         TraceCommand.self, FlowsCommand.self, StateCommand.self, RulesCommand.self, DatapathCommand.self,
-        TunnelsCommand.self, BGPCommand.self, StatusCommand.self,
+        TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self,
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self

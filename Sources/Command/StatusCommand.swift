@@ -12,10 +12,13 @@ struct StatusCommand: ReportingCommand {
     @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
     @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
+    @Flag(help: "End with 1 if any of the shown hosts has a problem.") var strict = false
 
     func perform() async throws {
         guard all || output.isTable, try node.meansCluster else {
-            return try await node.report(Questions.status, incomplete: ExitStatus.unavailable) {
+            return try await node.report(
+                Questions.status, incomplete: strict ? ExitStatus.failed : ExitStatus.unavailable
+            ) {
                 try show($0.map(\.answer))
             }
         }
@@ -42,11 +45,7 @@ struct StatusCommand: ReportingCommand {
         for line in problems.map({ "problem: \($0)" }) { if output.isTable { print(line) } else { note(line) } }
         try output.show(answers) {
             for status in answers {
-                let stale = status.staleSeconds.map { ["STALE: no leader for \(Int($0)) s"] } ?? []
-                let unbound = status.ports.filter { !$0.isBound }.map {
-                    "\($0.port) is not bound: \($0.problem ?? "?")"
-                }
-                for problem in stale + status.problems + unbound { print("problem: \(status.host): \(problem)") }
+                for problem in Self.problems(of: status) { print("problem: \(status.host): \(problem)") }
             }
             for status in answers {
                 print(
@@ -63,5 +62,14 @@ struct StatusCommand: ReportingCommand {
                 }
             }
         }
+        if strict, !problems.isEmpty || answers.contains(where: { !Self.problems(of: $0).isEmpty }) {
+            throw ExitCode(ExitStatus.failed)
+        }
+    }
+
+    private static func problems(of status: StatusAnswer) -> [String] {
+        let stale = status.staleSeconds.map { ["STALE: no leader for \(Int($0)) s"] } ?? []
+        let unbound = status.ports.filter { !$0.isBound }.map { "\($0.port) is not bound: \($0.problem ?? "?")" }
+        return stale + status.problems + unbound
     }
 }

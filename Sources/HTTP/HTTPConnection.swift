@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import Linux
 import NIOCore
 import NIOHTTP1
 import TLS
@@ -225,7 +226,7 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     /// Returns a buffer with room for the body.
     private func encodeHead(_ reply: Reply) -> ByteBuffer {
-        if case let now = time(nil), now != date.seconds { date = (now, httpDate(now)) }
+        if case let now = time_t(wallSeconds()), now != date.seconds { date = (now, httpDate(now)) }
         var (isHTTP10, size) = (head.isHTTP10, 256)
         (isStreaming, hasResponded) = (false, true)
         switch reply.body {

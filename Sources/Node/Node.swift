@@ -80,7 +80,7 @@ package final class Node: Sendable {
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
             context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState,
-            gateway: gateway, reports: reports)
+            gateway: gateway, reports: reports, examiner: NodeExaminer(context))
         server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
             follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,

@@ -1,8 +1,8 @@
 #!/bin/bash
 # The lane of real hosts: two Debian guests with Selvage as their service. They boot once; the checks share them.
-#   run.sh BINARY [traffic | neighbors]     all unless named
+#   run.sh BINARY [traffic | doctor | neighbors]     all unless named
 set -u
-binary=$(realpath "$1") parts=${2:-traffic neighbors}
+binary=$(realpath "$1") parts=${2:-traffic doctor neighbors}
 cd "$(dirname "$0")" || exit
 [ "$(id -u)" = 0 ] || { echo "the guests' disk and network need root: sudo make guests"; exit 1; }
 work=$(mktemp -d)

@@ -69,6 +69,7 @@ quiet_labs() {
     quiet script "changes to a running lab" apply.sh
     quiet script "cuts, clocks and disks of a lab" means.sh
     quiet script "what operators do to their clusters" operators.sh
+    quiet script "doctor, and its bundle" doctor.sh
     quiet script "machines that ask for addresses" dhcp.sh
     quiet script "machines that make themselves addresses" slaac.sh
     quiet script "machines that ask for IPv6 addresses" dhcp6.sh

@@ -48,6 +48,10 @@ enum PeerMethod: UInt8 {
     case clock = 31
     /// The node's own addresses, and new ones of others that it was given: empty -> JSON of `HostAddresses` by host.
     case addresses = 60
+    /// Measure the host and its paths for `selvage doctor`: empty -> JSON of `HostFacts`.
+    case examine = 50
+    /// Listen for doctor's probes: JSON of a `Watch` -> JSON of a `Hearing`.
+    case hearProbes = 51
     /// How the node is connected, and which of its uplinks work: empty -> JSON of ``Standing``.
     case standing = 70
 }
@@ -111,6 +115,8 @@ extension NodeResponder {
         case .release:
             return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))
         case .addresses: return Array(try JSONEncoder().encode(context.identityFile.current.changes))
+        case .examine: return try await examiner.answerExamine()
+        case .hearProbes: return try examiner.answerHear(bytes)
         case nil: throw StoreRefusal.refused("this version doesn't know request \(method)", "upgrade the node")
         }
     }

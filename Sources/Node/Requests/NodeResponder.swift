@@ -2,6 +2,7 @@
 import API
 import Agent
 import Consensus
+import Diagnosis
 import Endpoints
 import Fields
 import Founding
@@ -23,6 +24,7 @@ struct NodeResponder: NodeInterface {
     let flowState: StateService
     let gateway: GatewayService
     let reports: any ReportSource
+    let examiner: NodeExaminer
 
     var replica: Replica { context.replica }
     var certificates: Certificates { context.certificates }
@@ -124,6 +126,10 @@ struct NodeResponder: NodeInterface {
             if let bytes = try? await context.ask(node.id, .tool, question, seconds: 1) { return bytes }
         }
         return try await context.ask(node.id, .tool, question, seconds: 8)
+    }
+
+    func examine(_ host: String) async throws -> HostFacts {
+        host == name ? await examiner.examine() : try await examiner.examine(try find(host))
     }
 
     /// Waits until a revision is in force on all nodes that are up. A node reports that when its flows are updated.

@@ -101,7 +101,11 @@ final class InboundPeer: ChannelInboundHandler {
         close()
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { end(context, "\(error)") }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        // Doctor and monitoring only connect and close. Nothing was refused then.
+        if identity == nil, error as? TLSError == .closed { return context.close(promise: nil) }
+        end(context, "\(error)")
+    }
 
     func channelInactive(context: ChannelHandlerContext) {
         timer?.cancel()

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Diagnosis
+import Doctor
+import Foundation
+import Founding
+import Store
+import Topology
+import Wire
+
+/// `selvage doctor`.
+struct DoctorCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "doctor", abstract: "Try all that Selvage needs of hosts and network, and say how to mend it.",
+        discussion: """
+            It tries ports by TCP and UDP, tunnels with packets of full size, clocks, certificates, disks, the kernel's \
+            modules, and looks for other programs on Selvage's ports and interfaces.
+
+              selvage doctor              a running cluster: all nodes, in both directions. Otherwise this host
+              selvage doctor TOKEN        before join: also the way to the cluster. The token stays valid
+
+            Two hosts, of which at least the first has no running node:
+              n2$ selvage doctor --wait-for 192.0.2.1
+              n1$ selvage doctor 192.0.2.2
+
+            Exit status 1 when there is a problem.
+            """)
+
+    @Argument(
+        help: ArgumentHelp(
+            "A join token, or addresses where a node runs or a doctor waits.", valueName: "token-or-address"))
+    var targets: [String] = []
+    @Option(
+        help: ArgumentHelp("Wait for the doctor of the host with this address. May be repeated.", valueName: "address"))
+    var waitFor: [String] = []
+    @Option(help: "How long --wait-for waits, in seconds.") var waitSeconds: Int64 = 300
+    @Option(help: ArgumentHelp("Also write what a bug report needs to this file, without secrets.", valueName: "file"))
+    var bundle: String?
+    @Option(help: "Directory of the node. Default: \(NodeDirectory.standard).") var data: String?
+    @OptionGroup(title: "Hosts without a node") var planned: PlannedNode
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
+
+    /// The settings that a host will get, or that those at the named addresses have.
+    struct PlannedNode: ParsableArguments {
+        @Option(help: "Port for other nodes. Default: 7420.") var peerPort: Int?
+        @Option(help: "Port for clients.") var apiPort = 7421
+        @Option(help: "Tunnel protocol: vxlan or gre.") var tunnel = TunnelZone.Encapsulation.ofNewClusters.rawValue
+        @Option(help: "MTU of the network between the hosts.") var mtu = 1500
+
+        var peerPortOrDefault: Int { peerPort ?? 7420 }
+        var isGRE: Bool { tunnel == TunnelZone.Encapsulation.gre.rawValue }
+
+        mutating func validate() throws {
+            for port in [peerPortOrDefault, apiPort] where !(1...65_535).contains(port) {
+                throw ValidationError("\(port) is no port: use 1 to 65535")
+            }
+            if peerPortOrDefault == apiPort { throw ValidationError("--peer-port and --api-port must differ") }
+            if TunnelZone.Encapsulation(rawValue: tunnel) == nil { throw ValidationError("--tunnel: use vxlan or gre") }
+            if !(1280...65_535).contains(mtu) { throw ValidationError("--mtu: use 1280 to 65535") }
+        }
+
+        func destination(_ address: String, apiPort: Int, peerPort: Int?) -> Destination {
+            var destination = Destination(name: address, address: address, peerPort: peerPort, api: (address, apiPort))
+            if IPAddress(address)?.family == .ipv4 {
+                destination.tunnels = [TunnelFacts(isGRE: isGRE, remote: address, mtu: mtu)]
+            }
+            return destination
+        }
+    }
+
+    private var token: Founding.Token? { targets.count == 1 ? Founding.Token(targets[0]) : nil }
+
+    mutating func validate() throws {
+        if token == nil, targets.contains(where: { $0.hasPrefix("selvage-join") }) {
+            throw ValidationError(
+                "the token is incomplete, or not alone: give the whole output of selvage cluster token")
+        }
+        for text in waitFor + (token == nil ? targets : []) {
+            guard let address = IPAddress(text), !address.isUnspecified, !address.isMulticast else {
+                throw ValidationError("\(text) is no address of a host: write one such as 192.0.2.1 or 2001:db8::1")
+            }
+        }
+        if max(targets.count, waitFor.count, token?.addresses.count ?? 0) > DoctorLimits.addresses {
+            throw ValidationError("name \(DoctorLimits.addresses) addresses at most")
+        }
+        if !waitFor.isEmpty, !targets.isEmpty {
+            throw ValidationError("--wait-for takes no token or further address: repeat it for each host")
+        }
+        if !isOfThisHost, !(targets + waitFor).isEmpty {
+            throw ValidationError("addresses are tried from this host: leave out --server and --lab")
+        }
+        if !(1...86_400).contains(waitSeconds) { throw ValidationError("--wait-seconds: use 1 to 86400") }
+    }
+
+    private var isOfThisHost: Bool { client.server == nil && client.labName == nil }
+
+    func perform() async throws {
+        // A running lab is meant only if nothing points to this host.
+        let mayMeanLab = !isOfThisHost || data == nil && targets.isEmpty && waitFor.isEmpty
+        let lab = mayMeanLab ? try client.lab() : nil
+        var patient: Patient
+        if let lab {
+            patient = try await Patient(lab)
+        } else if client.server != nil {
+            patient = try await Patient(clusterOf: client)
+        } else {
+            patient = try await thisHost()
+        }
+        if !waitFor.isEmpty { try await wait(&patient) }
+        await visit(&patient)
+        let report = DoctorReport(judging: patient.examination)
+        try output.show(report) { for line in DoctorPrinter.lines(report) { print(line) } }
+        if let bundle {
+            patient.hasJournal = lab == nil && isOfThisHost && client.socket == nil && data == nil
+            try await DoctorBundle(patient, report).write(to: bundle)
+            note("wrote \(bundle): it has no secrets, but names and addresses. Read it before you send it")
+        }
+        if !report.isHealthy { throw ExitCode(ExitStatus.failed) }
+    }
+
+    /// Examines the cluster if this host's node answers, and otherwise the host.
+    private func thisHost() async throws -> Patient {
+        let directory = NodeDirectory(data ?? NodeDirectory.standard)
+        if access(directory.path, X_OK) != 0, errno == EACCES {
+            throw Complaint("\(directory.path): this user may not read it\n    sudo selvage doctor")
+        }
+        let isInUse = await Blocking.run(seconds: DoctorLimits.diskSeconds) { directory.isInUse } ?? true
+        var absence: Absence.Cause?
+        if isInUse || client.socket != nil || data == nil && access(ClientOptions.standardSocket, F_OK) == 0 {
+            do { return try await Patient(clusterOf: client) } catch let error as ClientError {
+                let start =
+                    data == nil
+                    ? "systemctl restart selvage; journalctl -u selvage"
+                    : "end it if it hangs, and start it: \(ClusterCommand.start(directory.path))"
+                absence = .stopped(reason: briefly(error), start: start)
+            }
+        }
+        var patient = isInUse ? await Patient(stopped: directory) : await Patient(new: directory, planned)
+        // The socket of a node that was wiped may be left, and a doctor waits in place of a node.
+        if let absence, isInUse ? waitFor.isEmpty : client.socket != nil {
+            patient.examination.absences.append(Absence(patient.name, absence))
+        }
+        return patient
+    }
+
+    private func wait(_ patient: inout Patient) async throws {
+        guard let facts = patient.examination.hosts.first, patient.nodes.isEmpty else {
+            throw Complaint(
+                "--wait-for: the node of this host runs, and has the ports\n    wait on the other host, and name its address here"
+            )
+        }
+        var own = facts
+        own.paths = []
+        let doctor = WaitingDoctor(
+            own, for: Set(waitFor.compactMap { IPAddress($0) }), peerPort: planned.peerPortOrDefault,
+            apiPort: planned.apiPort)
+        patient.examination = try await doctor.wait(seconds: waitSeconds) {
+            note(
+                "waiting for \(waitSeconds) s. On \(waitFor.joined(separator: ", ")): selvage doctor ADDRESS, with this host's address"
+            )
+        }
+    }
+
+    /// Tries the hosts that the command line names.
+    private func visit(_ patient: inout Patient) async {
+        guard !targets.isEmpty else { return }
+        let token = token
+        let destinations =
+            token?.addresses.compactMap(splitAddress).map { host, port in
+                // A token lacks the peer ports. Only a node with the usual API port is taken to have the usual one.
+                planned.destination(host, apiPort: port, peerPort: planned.peerPort ?? (port == 7421 ? 7420 : nil))
+            }
+            ?? Set(targets.compactMap { IPAddress($0) }).sorted().map {
+                planned.destination($0.description, apiPort: planned.apiPort, peerPort: planned.peerPortOrDefault)
+            }
+        let index = patient.examination.hosts.firstIndex { $0.name == patient.name }
+        var visitor = HostFacts(
+            name: patient.name, stage: index.map { patient.examination.hosts[$0].stage } ?? .running)
+        let listener = ProbeListener()
+        let ports = token == nil && patient.nodes.isEmpty ? [planned.peerPortOrDefault, planned.apiPort] : []
+        let visits = await Destination.listening(at: ports, hasIPv6: targets.contains { $0.contains(":") }) {
+            await destinations.concurrentMap { [visitor] destination in
+                await destination.visit(as: visitor, listener) { answer in
+                    token.map { token in
+                        answer.authorities.contains { bytes(hexadecimal: $0.fingerprint) == token.fingerprint }
+                    }
+                        ?? true
+                }
+            }
+        }
+        visitor.paths = visits.map(\.path)
+        patient.examination.hosts += [visitor] + visits.compactMap(\.host)
+    }
+}
+
+/// Prints the report of `selvage doctor`.
+enum DoctorPrinter {
+    /// Longest text of a finding, bytes. Texts may come from other hosts.
+    private static let textBytes = 1000
+
+    static func lines(_ report: DoctorReport) -> [String] {
+        func line(_ label: String, _ text: String) -> String { pad(label, 13) + printable(text, limit: textBytes) }
+        var lines = report.passed.map { line("ok", $0.summary) }
+        // Problems come last, where the eye is.
+        for severity in Finding.Severity.allCases.reversed() {
+            for finding in report.findings where finding.severity == severity {
+                let label = severity == .unchecked ? "not checked" : severity.rawValue
+                lines += [line(label, "\(finding.thing): \(finding.reason)"), line("", "  " + finding.remedy)]
+            }
+        }
+        let count = report.findings.count { $0.severity == .problem }
+        return lines + [count == 0 ? "no problems" : count == 1 ? "1 problem" : "\(count) problems"]
+    }
+}
