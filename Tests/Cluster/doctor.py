@@ -242,8 +242,9 @@ def stopped_node():
     c.processes["n3"].send_signal(signal.SIGTERM)
     c.processes.pop("n3").wait()
     finds("a stopped node, seen from another", "n1", "TCP 7420 and 7421 of n3: connections from n1, n2 are refused")
-    wait_for(lambda: status_of("cluster", "status", "--strict") == 1, PATIENCE, "status 1")
-    check("ends cluster status with 1 only if it is strict", status_of("cluster", "status") == 0)
+    # An election, or the alarm of an earlier case, may last some seconds more.
+    wait_for(lambda: (status_of("cluster", "status"), status_of("cluster", "status", "--strict")) == (0, 1), PATIENCE, "statuses 0 and 1")
+    check("ends cluster status with 1 only if it is strict")
     result = finds("and from its own host", "n3", "node n3: no node answers")
     check("which tries the others", result["passed"]["api"].endswith("2 directions") and {"certificate", "clock", "mtu"} <= result["passed"].keys())
     os.rename(key := f"{c.data('n3')}/node.key", f"{key}.away")
