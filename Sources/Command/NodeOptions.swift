@@ -32,9 +32,11 @@ struct NodeOptions: ParsableArguments {
     var meansCluster: Bool { get throws { try host == nil && client.lab() == nil } }
 
     /// Asks all nodes of a cluster through the selected one, whose answer comes first. `nil` stands for a node that doesn't answer.
-    func askEverywhere<Answer>(_ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:]) async throws
-        -> [(host: String, answer: Answer?)]
-    {
+    ///
+    /// - Parameter timeout: for the answers of the other nodes.
+    func askEverywhere<Answer>(
+        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], timeout: Duration = .seconds(30)
+    ) async throws -> [(host: String, answer: Answer?)] {
         let client = try client.clients()[0]
         let own = try await client.ask(question, arguments)
         let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
@@ -43,6 +45,11 @@ struct NodeOptions: ParsableArguments {
             let isDown = other.status == "down" || other.status != "up" && other.problem != nil
             return (other.name, Task { isDown ? nil : try? await client.ask(question, arguments, host: other.name) })
         }
+        let timer = Task {
+            try await Task.sleep(for: timeout)
+            for (_, question) in others { question.cancel() }
+        }
+        defer { timer.cancel() }
         var answers: [(host: String, answer: Answer?)] = [(cluster.node, own)]
         for (name, question) in others { answers.append((name, await question.value)) }
         return answers

@@ -14,6 +14,9 @@ struct StatusCommand: ReportingCommand {
     @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
     @Flag(help: "End with 1 if any of the shown hosts has a problem.") var strict = false
 
+    /// A silent host must not hold back the problems of the others.
+    private static let timeout = Duration.seconds(3)
+
     func perform() async throws {
         guard all || output.isTable, try node.meansCluster else {
             return try await node.report(
@@ -22,8 +25,10 @@ struct StatusCommand: ReportingCommand {
                 try show($0.map(\.answer))
             }
         }
-        let answers = try await node.askEverywhere(Questions.status)
-        let silent = answers.filter { $0.answer == nil }.map { "\($0.host): its node doesn't answer" }
+        let answers = try await node.askEverywhere(Questions.status, timeout: Self.timeout)
+        let silent = answers.filter { $0.answer == nil }.map {
+            "\($0.host): its node doesn't answer: run selvage doctor on \($0.host)"
+        }
         try show(answers.compactMap(\.answer), problems: silent + (try await mismatches(Set(answers.map(\.host)))))
     }
 
