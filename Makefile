@@ -28,7 +28,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster cluster-life cluster-troubles mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -83,20 +83,26 @@ floors: build setup-test     ## what a simulated packet costs, and a node's memo
 	/usr/bin/python3 Tests/Floors/floors.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-sim)
 
 cluster: build setup-test    ## real nodes; founding, failing, strangers, recovery, the service; WRITES (2000) while nodes are killed
-	/usr/bin/python3 Tests/Cluster/life.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/clients.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/credentials.py $(abspath $(BIN))
+	@$(MAKE) --jobs 2 --output-sync=line cluster-life cluster-troubles
+
+# Both wait most of the time, so they run beside each other.
+cluster-troubles:
 	/usr/bin/python3 Tests/Cluster/clocks.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/tenants.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/disks.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/doctor.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
 	/usr/bin/python3 Tests/Cluster/blocking.py $(abspath $(BIN))
+
+cluster-life:
+	/usr/bin/python3 Tests/Cluster/life.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/clients.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/credentials.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/tenants.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)

@@ -108,7 +108,7 @@ class Run:
 
         def missing(host):
             bridges = self.lab.request(host, "GET", "/v1/bridges?tenant=w&stale=true&limit=1000") or {"items": []}
-            return acknowledged - {bridge["name"] for bridge in bridges["items"]}
+            return acknowledged - {bridge["name"].removeprefix("w/") for bridge in bridges["items"]}
 
         for host in self.layout.hosts:
             if not wait_for(lambda host=host: not missing(host), 10 * self.slowness):
