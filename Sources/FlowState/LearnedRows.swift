@@ -72,6 +72,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         }
     }
 
+    /// The value of an entry that another host has taught last and still uses. That host repeats it after an eighth of its
+    /// lifetime.
+    func keptElsewhere(_ key: Key, now: UInt64) -> Key.Value? {
+        state.withLock { state in
+            guard let entry = state.places[key].map({ state.entries[Int($0)] }), !entry.isOwn else { return nil }
+            return now < entry.used &+ entry.lifetime / 6 ? entry.value : nil
+        }
+    }
+
     /// Finds an entry by one of its secondary keys.
     func entry(secondaryKey: UInt64) -> (key: Key, value: Key.Value)? {
         state.withLock { state in

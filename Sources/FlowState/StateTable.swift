@@ -35,6 +35,8 @@ package final class StateTable: FlowStateView {
     /// Hosts that this host can't reach, and their number for a quick check.
     private let deadHosts = Mutex<Set<Tag>>([])
     private let deadCount = Atomic<Int>(0)
+    private let stoppedHosts = Mutex<Set<Tag>>([])
+    private let stoppedCount = Atomic<Int>(0)
 
     /// Creates an empty table.
     ///
@@ -174,6 +176,11 @@ package final class StateTable: FlowStateView {
         healths[HealthKey(pool: pool, member: member)]
     }
 
+    /// Whether another host checks a member too, and finds it up.
+    package func isUpElsewhere(_ member: UInt64, pool: Tag, now: UInt64) -> Bool {
+        healths.keptElsewhere(HealthKey(pool: pool, member: member), now: now)?.isUp == true
+    }
+
     package func note(
         _ health: MemberHealth, of member: UInt64, pool: Tag, now: UInt64, newEntries: inout NewLogEntries
     ) -> LearnOutcome {
@@ -190,6 +197,17 @@ package final class StateTable: FlowStateView {
     package func setUnreachable(_ hosts: Set<Tag>) {
         deadHosts.withLock { $0 = hosts }
         deadCount.store(hosts.count, ordering: .releasing)
+    }
+
+    package func isStopped(_ host: Tag) -> Bool {
+        stoppedCount.load(ordering: .acquiring) != 0 && stoppedHosts.withLock { $0.contains(host) }
+    }
+
+    /// Sets the hosts whose nodes are stopped. Returns those that changed, whose flows the caller must have decided again.
+    package func setStopped(_ hosts: Set<Tag>) -> Set<Tag> {
+        let old = stoppedHosts.withLock { exchange(&$0, with: hosts) }
+        stoppedCount.store(hosts.count, ordering: .releasing)
+        return old.symmetricDifference(hosts)
     }
 
     // MARK: - Learning

@@ -42,6 +42,9 @@ package protocol FlowStateView: AnyObject, Sendable {
     func isMember(_ member: GroupMember) -> Bool
     /// Whether packets to a host arrive, as far as is known. Verdicts that depend on it have ``Tag/path(host:)``.
     func canReach(_ host: Tag) -> Bool
+    /// Whether a host's node is known to be stopped. The host may forward old flows, but takes no new ones. Verdicts that
+    /// depend on it have ``Tag/path(host:)``.
+    func isStopped(_ host: Tag) -> Bool
 }
 
 /// Defaults for a view that knows nothing.
@@ -65,6 +68,7 @@ extension FlowStateView {
     package func members(of group: IPAddress, vlan: UInt16, bridge: Tag) -> [GroupMember] { [] }
     package func isMember(_ member: GroupMember) -> Bool { false }
     package func canReach(_ host: Tag) -> Bool { true }
+    package func isStopped(_ host: Tag) -> Bool { false }
     package func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple? { nil }
 }
 

@@ -19,6 +19,11 @@ package struct CheckResult: Sendable, Equatable {
     var isSilence: Bool { finding == .silent || finding == .unreachable }
 }
 
+extension MemberHealth {
+    /// Whether the member is down only because no answer came. Answers may have gone to another host.
+    package var isUnheard: Bool { !isUp && CheckResult(finding).isSilence }
+}
+
 /// Derives a member's health from its checks: only several in a row change it. Pure.
 package struct MemberWatch: Sendable {
     /// `nil` until the first success, or enough failures in a row.

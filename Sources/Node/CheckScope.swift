@@ -23,15 +23,17 @@ package struct CheckScope: Sendable {
 
     /// Decides anew.
     ///
-    /// - Parameter checker: the host of the monitor port; `nil` for this one.
-    package mutating func update(checker: String?, _ view: PeerView, now: UInt64) {
+    /// - Parameters:
+    ///   - checker: the host of the monitor port; `nil` for this one.
+    ///   - isStale: whether this host misses changes. The port may then have moved while its host was lost.
+    package mutating func update(checker: String?, _ view: PeerView, isStale: Bool = false, now: UInt64) {
         // After a restart the topology may be outdated, and another host may get the answers by now. A leader tells.
         if checker == nil, view.hasLeader || members == .all {
             members = .all
             waitingSince = nil
             return
         }
-        if let checker, view.peers[checker]?.isLost != true {
+        if let checker, view.peers[checker]?.isLost != true, !(isStale && members == .own) {
             members = .nobody
             waitingSince = nil
             return

@@ -84,18 +84,20 @@ final class MonitorService: NodeService {
         let view = peers.view
         let lost = view.names(where: \.isLost)
         let before = running.withLock { $0.scopes }
+        let isStale = !view.hasLeader || context.alarms.isRaised(.unwritable) || context.alarms.isRaised(.slowDisk)
+        let replaced = running.withLock { $0.standingIn.values }
         let now = monotonicNanoseconds()
         var scopes: [DevicePath: CheckScope] = [:]
         var standingIn: [DevicePath: String] = [:]
         var wanted: [DevicePath: [Pool]] = [:]
-        for host in lost.union([context.name]) {
+        for host in lost.union(replaced).union([context.name]) {
             for path in topology.ports.bound(to: host).values.joined() where path.isMonitor {
                 guard let router = topology.routers[path.device], topology.ports[path]?.isMonitor == true else {
                     continue
                 }
                 let checker = host == context.name ? nil : host
                 var scope = before[router.path] ?? CheckScope()
-                scope.update(checker: checker, view, now: now)
+                scope.update(checker: checker, view, isStale: isStale, now: now)
                 scopes[router.path] = scope
                 var pools = topology.monitored(by: router)
                 if scope.members != .all || !lost.isEmpty {
@@ -185,12 +187,17 @@ final class MonitorService: NodeService {
         var newEntries = NewLogEntries()
         let now = monotonicNanoseconds()
         let pool = Wire.Tag.balance(target.pool, router: router)
-        _ = context.agent.state.note(health, of: target.member.identity, pool: pool, now: now, newEntries: &newEntries)
+        let member = target.member.identity
+        // A host that has missed a move of the monitor port sends its members' answers to the old checker. So silence counts
+        // once, and no further while another host contradicts it.
+        if !isNews, health.isUnheard, context.agent.state.isUpElsewhere(member, pool: pool, now: now) { return }
+        let isChange = context.agent.state.health(of: member, pool: pool)?.isUp != health.isUp
+        _ = context.agent.state.note(health, of: member, pool: pool, now: now, newEntries: &newEntries)
         // Send a change to all peers at once: every host selects members for new connections by it.
-        flowState.replicate(newEntries, isUrgent: isNews, now: now)
+        flowState.replicate(newEntries, isUrgent: isChange, now: now)
+        // Re-evaluate flows of datagrams, which move to another member if theirs is down.
+        if isChange { context.agent.stateChanged([.health(of: member, pool: pool)]) }
         if isNews {
-            // Re-evaluate flows of datagrams, which move to another member if theirs is down.
-            context.agent.stateChanged([.health(of: target.member.identity, pool: pool)])
             context.say(
                 "\(health.isUp ? "" : "warning: ")member \(target.member.name) of pool \(target.pool) is \(health.isUp ? "up" : "down"), "
                     + "seen from \(router): \(health.reason)")
@@ -204,10 +211,12 @@ final class MonitorService: NodeService {
     func run() async {
         var plan = MonitorPortPlan()
         var surveyed = ContinuousClock.now
+        var stopped = StoppedHosts()
         while !Task.isCancelled {
             let isIdle = context.replica.state.topology.pools.isEmpty
             await Beat.next(isIdle ? MonitorService.pauseWithoutPools : MonitorService.interval)
             renew()
+            avoid(stopped.update(peers.view, now: monotonicNanoseconds()))
             if ContinuousClock.now - surveyed >= Self.surveyInterval, !isIdle || context.alarms.isRaised(.pool) {
                 surveyed = .now
                 await worker.run { [context] in
@@ -247,6 +256,12 @@ final class MonitorService: NodeService {
                         remedy: "mend that; the leader keeps trying")
                 })
         }
+    }
+
+    /// Keeps new connections from the members on these hosts.
+    private func avoid(_ hosts: Set<String>) {
+        let changed = context.agent.state.setStopped(Set(hosts.map(Wire.Tag.host)))
+        if !changed.isEmpty { context.agent.stateChanged(Set(changed.map { .path(host: $0) })) }
     }
 
     /// Submits port changes. Returns `nil` on success, otherwise the reason and whether it is final: a retry would fail, too.

@@ -48,6 +48,8 @@ final class StateService: NodeService, ReplicationSource {
     private let journal = Mutex<JournalWriter?>(nil)
     /// Timeout of a request, seconds. It is short, so that a node that was cut off is soon queried again.
     private static let patience: Int64 = 1
+    /// The words of a link that a peer has refused.
+    private static let refusal = "it refuses this node"
     /// Interval of the comparisons with random nodes.
     private static let rounds = Duration.seconds(1)
     /// Time after the start when the node stops waiting for its first full comparison.
@@ -127,6 +129,17 @@ final class StateService: NodeService, ReplicationSource {
         followSoon()
     }
 
+    /// Greets the silent peers that TLS doesn't reach. Where it does, the peer has judged whether this node is a clone, and a
+    /// greeting would get past that.
+    private func greetSilentPeers() async {
+        let silent = stream.statuses(now: monotonicNanoseconds()).filter { !$0.value.isAnswering }
+        guard !silent.isEmpty, let links = try? await context.replica.status().peers else { return }
+        if links.contains(where: { $0.problem?.contains(Self.refusal) == true }) { return }
+        for link in links where !link.isConnected && silent[PeerID(link.id.value)] != nil {
+            port.greet(PeerID(link.id.value))
+        }
+    }
+
     /// Adopts the start of a peer that has restarted while TLS fails. A peer that still answers hasn't restarted: the greeting is
     /// a clone's.
     private func greeted(by peer: PeerID, epoch: UInt64) {
@@ -139,6 +152,15 @@ final class StateService: NodeService, ReplicationSource {
             return true
         }
         if isNews { followSoon() }
+    }
+
+    /// Drops the start of a greeting if the peer answers by TLS after all. TLS tells a clone from the original, greetings don't.
+    private func verifyGreeting(of peer: PeerID) async {
+        guard (try? await context.ask(NodeID(peer.value), .hasStateSecret, seconds: Self.patience)) != nil else {
+            return
+        }
+        progress.withLock { $0.greeted[peer] = nil }
+        followSoon()
     }
 
     /// The start at which a peer runs, given the one that TLS or the log has told.
@@ -276,9 +298,8 @@ final class StateService: NodeService, ReplicationSource {
             group.addTask { [self] in
                 while !Task.isCancelled {
                     await Beat.next(StateService.rounds)
-                    for (peer, status) in stream.statuses(now: monotonicNanoseconds()) where !status.isAnswering {
-                        port.greet(peer)
-                    }
+                    await greetSilentPeers()
+                    for peer in progress.withLock({ $0.greeted.keys }) { Task { await verifyGreeting(of: peer) } }
                     // First retry full comparisons that failed.
                     let owed = progress.withLock { $0.owed.filter($0.peers.keys.contains) }
                     for peer in owed { toCompare.yield((peer, true)) }

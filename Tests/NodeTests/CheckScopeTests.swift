@@ -23,6 +23,27 @@ struct CheckScopeTests {
         #expect(scope.members == .nobody)
     }
 
+    @Test func `a host that misses changes goes on checking when the lost host is back`() {
+        var scope = CheckScope()
+        scope.update(checker: "h2", beside(.up), isStale: true, now: 0)
+        #expect(scope.members == .nobody)
+        for time in [second, 3 * second] { scope.update(checker: "h2", beside(.down), isStale: true, now: time) }
+        scope.update(checker: "h2", beside(.up), isStale: true, now: 4 * second)
+        #expect(scope.members == .own)
+        scope.update(checker: "h2", beside(.up, leader: true), now: 5 * second)
+        #expect(scope.members == .nobody)
+    }
+
+    @Test func `a host counts as stopped only when its restart takes too long`() {
+        var hosts = StoppedHosts()
+        let away = beside(.unknown, .stopped)
+        let steps = [
+            (away, 0), (away, 1), (beside(.up), 2), (away, 3), (away, 5), (beside(.unknown, .answers(nil)), 6),
+        ]
+        let found = steps.map { view, time in hosts.update(view, now: UInt64(time) * second) }
+        #expect(found == [[], [], [], [], ["h2"], []])
+    }
+
     @Test func `the checking host needs a leader to begin, but not to go on`() {
         var scope = CheckScope()
         for time in [0, 2 * second] { scope.update(checker: nil, beside(.up), now: time) }

@@ -10,7 +10,7 @@ extension Simulator {
     /// Maximum number of routers between a virtual address and a member whose host is looked for.
     private static let routersToMember = 4
 
-    /// Whether a member is behind a port of a host that doesn't answer.
+    /// Whether a member is behind a port of a host that doesn't answer, or whose node is stopped.
     ///
     /// - Parameter port: a port of the router that has the virtual address.
     mutating func isOnLostHost(_ member: MemberRecord, from port: Int32) -> Bool {
@@ -20,7 +20,7 @@ extension Simulator {
         guard exit.attachment == .remote, exit.host >= 0 else { return false }
         let host = fabric.hosts[Int(exit.host)].tag
         depend(on: .path(host: host))
-        return !state.canReach(host)
+        return !state.canReach(host) || state.isStopped(host)
     }
 
     /// The only bound port by which a router's packets to an address leave; -1: it isn't known, or there are several.
