@@ -22,7 +22,7 @@ FROM := $(or $(FROM),$(shell date +%s)0000)
 DEPTH ?=
 WRITES ?= 2000
 # Seeds of mishaps: three fixed ones, or at full depth new ones, enough for each kind to come alone.
-MISHAPS ?= $(if $(DEPTH),$(shell seq $(FROM) $$(($(FROM) + 23))),2 3 12)
+MISHAPS ?= $(if $(DEPTH),$(shell seq $(FROM) $$(($(FROM) + 23))),2 5 17)
 FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-x86_64.a) \
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)

@@ -3,7 +3,7 @@
 from kinds import KINDS, LongRest, NewAddresses, Rollback
 
 # Seconds. A long mishap outlasts the ten in which `status` has to notice it.
-LONG = (13, 15)
+LONG = (15, 16)
 SHORT = (0.5, 4)
 # A second one of these would use up the authority's ten years, addresses or the saved disk.
 ONCE = (LongRest, NewAddresses, Rollback)
