@@ -129,7 +129,10 @@ struct DoctorCommand: ReportingCommand {
         let isInUse = await Blocking.run(seconds: DoctorLimits.diskSeconds) { directory.isInUse } ?? true
         var absence: Absence.Cause?
         if isInUse || client.socket != nil || data == nil && access(ClientOptions.standardSocket, F_OK) == 0 {
-            do { return try await Patient(clusterOf: client) } catch let error as ClientError {
+            var own = client
+            // Without a socket, a running lab would answer.
+            own.socket = client.socket ?? ClientOptions.standardSocket
+            do { return try await Patient(clusterOf: own) } catch let error as ClientError {
                 let start =
                     data == nil
                     ? "systemctl restart selvage; journalctl -u selvage"

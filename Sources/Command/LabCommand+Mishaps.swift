@@ -34,6 +34,7 @@ extension LabCommand {
             if let port, traffic == nil {
                 throw ValidationError("--port \(port): write tcp/NUMBER, udp/NUMBER or gre")
             }
+            if let mtu, mtu < 68 { throw ValidationError("--mtu \(mtu): the smallest MTU of IPv4 is 68") }
             var cuts: Set<Cut> = []
             for sender in try hosts(from) {
                 for receiver in try hosts(to) where receiver != sender {

@@ -201,7 +201,7 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Kill: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "kill", abstract: "End the node of a host at once, as a power cut would.",
+            commandName: "kill", abstract: "End the node of a host at once, as a crash would.",
             discussion: "Machines on the host keep running, but their packets go nowhere until selvage lab start.")
         @OptionGroup var options: Options
         @Argument(help: "The host.") var host: String

@@ -10,7 +10,7 @@ package enum LabRequest: Codable, Sendable {
     case apply(text: String, file: String)
     /// Start the node of a host if it isn't running.
     case start(host: String)
-    /// Kill the node of a host, as a power cut would.
+    /// Kill the node of a host, as a crash would.
     case kill(host: String)
     /// Separate groups of hosts from each other, in one tunnel zone or in all.
     case partition([[String]], zone: String?)

@@ -284,7 +284,7 @@ def space(c):
         filler.write_bytes(bytes(40 << 20))
         # Without a leader the alarm comes before the node has updated its record, which the alarm then prevents.
         c.boot(0, "n1")
-        c.alarm("n1", "almost full")
+        c.alarm("n1", "MB are left")
         c.boot(0, "n2")
         c.changes("n2")
         filler.unlink()
@@ -301,7 +301,7 @@ def renewal(c):
             filler.write_bytes(bytes(80 << 20))
         c.shift(70 * DAY, "n1")
         check("a renewal on a full disk has an alarm", c.alarm("n1", "job certificate fails", "No space"))
-        check("other jobs go on, and the certificate stays", c.alarm("n1", "almost full") and c.certificate("n1") == before)
+        check("other jobs go on, and the certificate stays", c.alarm("n1", "MB are left") and c.certificate("n1") == before)
         filler.unlink()
         c.until(lambda: c.certificate("n1") != before, "n1", "the renewal")
         c.boot(70 * DAY, "n1")

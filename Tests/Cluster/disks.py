@@ -273,10 +273,16 @@ def hanging_leader(c):
 
 def large_frames(c):
     c.begin(3)
-    sh("ip", "link", "set", "to-n3", "mtu", "1400")
     # A switch sees single frames, not the large segments that the kernel passes between its interfaces.
     for name in c.names:
         c.places[name].run("ip", "link", "set", "eth0", "gso_max_segs", "1")
+        sh("ip", "link", "set", f"to-{name}", "mtu", "1280")
+    bridges = ", ".join(f"bridge{number}: {{}}" for number in range(200))
+    large = pathlib.Path(f"{c.data('n1')}.yaml")
+    large.write_text(f"tenants: {{ large: {{ bridges: {{ {bridges} }} }} }}")
+    check("a large change passes ports with the MTU of IPv6", "200 created" in c.ask("n1", "apply", str(large)))
+    for name in c.names:
+        sh("ip", "link", "set", f"to-{name}", "mtu", "1000" if name == "n3" else "1500")
     check("a voter behind a port that drops large frames doesn't count", c.tolerates("n1", 0))
     check("both ends name the MTU", all("MTU" in c.alarm(name, "lagging")["remedy"] for name in ("n1", "n3")))
     sh("ip", "link", "set", "to-n3", "mtu", "1500")

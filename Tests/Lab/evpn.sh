@@ -193,5 +193,5 @@ grep -q 'has another as or local on host h1' "$work/out" || fail "it is not told
 for port in rack1 rack2; do quietly "$selvage" delete port acme/app/$port --lab $lab || fail "$port can't be removed"; done
 for port in wan1 wan2; do quietly "$selvage" delete port acme/gw/$port --lab $lab || fail "$port can't be removed"; done
 eventually 10 lacks 'selx\|selev' at h1 ip link || fail "interfaces are left"
-pgrep -f "bgpd .*$lab/h[12].data" >"$work/out" && fail "daemons are left"
+pgrep -f "bgpd .*$lab/h[12].sock.uplinks" >"$work/out" && fail "daemons are left"
 echo passed

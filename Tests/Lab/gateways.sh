@@ -135,7 +135,7 @@ sleep 3
 stretch "they are up again" $still
 
 case ${DAEMON:-bird} in bird) program="bird -f -c " ;; frr) program="bgpd -f .*" ;; esac
-pids=$(pgrep -f "$program/run/selvage-labs/$lab/h1.data") || fail "h1 has no routing daemons"
+pids=$(pgrep -f "$program/run/selvage-labs/$lab/h1.sock.uplinks") || fail "h1 has no routing daemons"
 for pid in $pids; do kill -9 "$pid"; done
 sleep 4
 stretch "a host's routing daemons are killed" $slow
@@ -181,7 +181,7 @@ grep -q 'does not answer\|problem:' "$work/out" && fail "a daemon can't be told 
 exec 4>&- 5>&-
 
 # Who asks for a daemon that does not answer waits for it, and nobody else does: more ask than the node has threads for tasks.
-pids=$(pgrep -f "$program/run/selvage-labs/$lab/h1.data") || fail "h1 has no routing daemons"
+pids=$(pgrep -f "$program/run/selvage-labs/$lab/h1.sock.uplinks") || fail "h1 has no routing daemons"
 for pid in $pids; do kill -STOP "$pid"; done
 for _ in $(seq $(($(nproc) + 1))); do status --host h1 >/dev/null 2>&1 & done
 sleep 0.5

@@ -100,7 +100,8 @@ final class Housekeeping: NodeService {
             return UInt64(status.f_bavail) * UInt64(status.f_frsize)
         }
         let alarm = Alarm(
-            .disk, "the disk of \(context.name) is almost full: \(free >> 20) MB are left in \(path)",
+            .disk,
+            "the disk of \(context.name) is \(free == 0 ? "full" : "almost full"): \(free >> 20) MB are left in \(path)",
             remedy: "free some space")
         context.alarms.set(.disk, free < Housekeeping.reserve ? alarm : nil)
     }

@@ -83,7 +83,8 @@ struct MemberWatch {
             return Shortfall(
                 node: member.id, isDown: true, cause: "\(name) is down",
                 remedy:
-                    "start its node, or let it reach \(leader); if it is gone for good: selvage cluster remove \(name)")
+                    "start the node of \(name), or let it reach \(leader); if it is gone for good: selvage cluster remove \(name)"
+            )
         }
         if record.unanswered >= unansweredRounds { return unanswered(member.id, name: name, leader: leader) }
         if let own = record.own { return own }

@@ -104,6 +104,8 @@ final class InboundPeer: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         // Doctor and monitoring only connect and close. Nothing was refused then.
         if identity == nil, error as? TLSError == .closed { return context.close(promise: nil) }
+        // A connection that was accepted and then broke wasn't refused either.
+        if isKnown, error is IOError { return context.close(promise: nil) }
         end(context, "\(error)")
     }
 

@@ -115,6 +115,7 @@ final class PeerLink {
         let credentials = transport.credentials
         ClientBootstrap(group: transport.loop).connectTimeout(.milliseconds(700))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(PeerTransport.largestSegment.0, value: PeerTransport.largestSegment.1)
             .channelOption(PeerTransport.userTimeout.0, value: PeerTransport.userTimeout.1)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {

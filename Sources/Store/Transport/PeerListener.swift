@@ -29,6 +29,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     func listen(host: String, port: Int) -> EventLoopFuture<any Channel> {
         ServerBootstrap(group: transport.loop).serverChannelOption(.backlog, value: 256)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .serverChannelOption(PeerTransport.largestSegment.0, value: PeerTransport.largestSegment.1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(PeerTransport.userTimeout.0, value: PeerTransport.userTimeout.1)
             .childChannelInitializer { [self] channel in

@@ -334,6 +334,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         }
     }
 
+    /// The largest TCP segment between nodes (tcp(7), TCP_MAXSEG). It fits the smallest MTU of IPv6. So a path that silently drops
+    /// full-size packets doesn't stop changes, one of which may be the lower `mtu` that mends it.
+    static let largestSegment: (ChannelOptions.Types.SocketOption, Int) = (
+        .init(level: .tcp, name: .init(rawValue: TCP_MAXSEG)), 1220
+    )
+
     /// Time after which unacknowledged data ends a connection, in milliseconds (tcp(7), TCP_USER_TIMEOUT). After a partition,
     /// the kernel would otherwise wait about as long again before it retransmits.
     static let userTimeout: (ChannelOptions.Types.SocketOption, Int) = (
