@@ -7,6 +7,8 @@ LONG = (15, 16)
 SHORT = (0.5, 4)
 # A second one of these would use up the authority's ten years, addresses or the saved disk.
 ONCE = (LongRest, NewAddresses, Rollback)
+# A disk from before new addresses has the old ones. That takes `cluster renumber` again, as the node says.
+NEEDS_COMMAND = {NewAddresses, Rollback}
 
 
 def first_kind(seed):
@@ -24,6 +26,8 @@ def draw(seed, random, layout):
         kind = random.choice(KINDS)
         is_first = not together
         if kind.least_hosts > len(layout.hosts) or kind.needs_calm and not is_first or kind in ONCE and kind in used:
+            continue
+        if {kind, *used} >= NEEDS_COMMAND:
             continue
         mishap = kind(random, layout)
         if any(mishap.claims & other.claims for _, _, other in together):
