@@ -30,7 +30,7 @@ extension Raft {
         setHard(term: term, vote: vote)
     }
 
-    /// The log has all that the cluster has committed. The member may have voted in this term, so it votes no more in it.
+    /// The log has all that the cluster has committed. The member may have voted in this term, so it doesn't vote again.
     mutating func endRestore() {
         guard isRestored else { return }
         isRestored = false

@@ -2,7 +2,7 @@
 
 /// Something that `selvage doctor` found, or couldn't try.
 package struct Finding: Codable, Sendable, Hashable {
-    /// How bad a finding is. Programs read the raw values.
+    /// The weight of a finding. Programs read the raw values.
     package enum Severity: String, Codable, Sendable, CaseIterable {
         /// Something doesn't work. The command ends with 1.
         case problem

@@ -5,7 +5,7 @@
 ///
 /// It has no clock and no I/O. Times are monotonic nanoseconds.
 package struct DatagramWatch: Sendable {
-    /// How a node gets a peer's datagrams.
+    /// The state of a node's reception of a peer's datagrams.
     package enum Reception: UInt8, Sendable {
         case good = 0
         /// Some are overdue.

@@ -6,7 +6,7 @@ package struct StreamBatch: Sendable, Equatable {
     /// Starts of the two nodes. Numbers in datagrams mean nothing to another run.
     package var senderEpoch: UInt64
     package var receiverEpoch: UInt64
-    /// How the sender gets the receiver's datagrams.
+    /// The sender's reception of the receiver's datagrams.
     package var reception: DatagramWatch.Reception
     /// Their frames, without headers and encryption.
     package var datagrams: [[UInt8]]

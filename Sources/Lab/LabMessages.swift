@@ -24,7 +24,7 @@ package enum LabRequest: Codable, Sendable {
     case disk(host: String, DiskChange)
 }
 
-/// What can happen to the disk of a host.
+/// A mishap of a host's disk, a preparation for one, or its end.
 package enum DiskChange: String, Codable, Sendable, CaseIterable {
     case full, hang, save, rollback, clone, ok
 }

@@ -10,7 +10,7 @@ import TLS
 ///
 /// All nodes follow the rotation, so that a new leader knows how long it has lasted. Only the leader takes the steps.
 package struct AuthorityRotation: Sendable {
-    /// What a node has of the new authority.
+    /// A node's report on the new authority.
     package struct Answer: Sendable {
         package var trusts: Bool
         package var hasKey: Bool
@@ -21,7 +21,7 @@ package struct AuthorityRotation: Sendable {
         }
     }
 
-    /// What the leader does next.
+    /// The leader's next action.
     package enum Step: Sendable, Equatable {
         case wait
         /// Get the answers of all nodes about this fingerprint, and decide again.

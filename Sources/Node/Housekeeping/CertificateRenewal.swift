@@ -34,7 +34,7 @@ package struct CertificateRenewal: Sendable {
         case early = "the old one began in the future"
     }
 
-    /// What the node does next.
+    /// The node's next action.
     package enum Step: Sendable, Equatable {
         case wait
         case renew(Reason)

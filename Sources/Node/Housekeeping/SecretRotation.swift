@@ -8,7 +8,7 @@ import Store
 /// Waiting is measured from when this node saw a record, so no clock shortens or prolongs it. All nodes follow the
 /// rotation for that reason. Only the leader takes the steps.
 package struct SecretRotation: Sendable {
-    /// What the leader does next.
+    /// The leader's next action.
     package enum Step: Sendable, Equatable {
         case wait
         /// Ask all other nodes whether they have the secret with this fingerprint, and decide again.

@@ -52,7 +52,7 @@ enum PeerMethod: UInt8 {
     case examine = 50
     /// Listen for doctor's probes: JSON of a `Watch` -> JSON of a `Hearing`.
     case hearProbes = 51
-    /// How the node is connected, and which of its uplinks work: empty -> JSON of ``Standing``.
+    /// The node's leader, tunnels and working uplinks: empty -> JSON of ``Standing``.
     case standing = 70
 }
 
