@@ -31,8 +31,8 @@ package final class PathProber: Sendable {
     /// Times of a tunnel's probes, monotonic nanoseconds.
     private struct Times {
         var received: UInt64?
-        /// The last full-size probe, or else the first sign that the other end sends them; `nil` if it sends none.
-        var fullSizeReceived: UInt64?
+        /// `nil` if the other end sends no full-size probes.
+        var fullSize: FullSizeWatch?
         var fullSizeSent: UInt64 = 0
     }
     private struct State {
@@ -153,8 +153,12 @@ package final class PathProber: Sendable {
             guard state.targets[path] != nil else { return (nil, false) }
             var times = state.times[path] ?? Times()
             times.received = now
-            if isFullSize || times.fullSizeReceived == nil { times.fullSizeReceived = now }
-            if key.sourcePort != PathProber.sourcePort { times.fullSizeReceived = nil }
+            times.fullSize = key.sourcePort == PathProber.sourcePort ? times.fullSize ?? FullSizeWatch() : nil
+            if isFullSize {
+                times.fullSize?.noteFullSizeProbe()
+            } else {
+                times.fullSize?.noteSmallProbe(isSenderUp: control.state == .up, now: now)
+            }
             state.times[path] = times
             if isFullSize { return (nil, false) }
             // Probes come all the time, changes hardly ever.
@@ -223,7 +227,7 @@ package final class PathProber: Sendable {
                     let times = state.times[status.path]
                     return TunnelReport(
                         host: target.host, status, underlayMTU: target.zone.underlayMTU, received: times?.received,
-                        fullSizeReceived: times?.fullSizeReceived, now: now)
+                        fullSize: times?.fullSize, now: now)
                 }
             }
         }
@@ -252,7 +256,7 @@ package final class PathProber: Sendable {
         for effect in effects {
             guard case .send(let path, let packet) = effect, let target = state.targets[path] else { continue }
             probes.append(probe(packet, on: path, target))
-            guard packet.state == .up, let times = state.times[path], times.fullSizeReceived != nil,
+            guard packet.state == .up, let times = state.times[path], times.fullSize != nil,
                 now >= times.fullSizeSent + PathProber.fullSizeNanoseconds
             else { continue }
             state.times[path]?.fullSizeSent = now
@@ -298,14 +302,14 @@ package struct TunnelReport: Sendable {
     package var underlayMTU: Int
     /// Seconds since a probe arrived; `nil`: none ever did.
     package var silenceSeconds: Double?
-    /// Seconds for which it has been up without a full-size probe arriving; `nil` if it isn't up, or the other end sends none.
+    /// Seconds for which small probes have arrived, but no full-size one; `nil` if the other end sends none.
     package var fullSizeSilenceSeconds: Double?
 }
 
 extension TunnelReport {
     init(
         host: String, _ status: PathMonitor<TunnelPath>.Status, underlayMTU: Int, received lastReceived: UInt64?,
-        fullSizeReceived: UInt64?, now: UInt64
+        fullSize: FullSizeWatch?, now: UInt64
     ) {
         func age(_ time: UInt64) -> Double { now > time ? Double(now - time) / 1e9 : 0 }
         self.host = host
@@ -320,6 +324,6 @@ extension TunnelReport {
         received = status.received
         self.underlayMTU = underlayMTU
         silenceSeconds = lastReceived.map(age)
-        fullSizeSilenceSeconds = status.state == .up ? fullSizeReceived.map { age(max($0, status.since)) } : nil
+        fullSizeSilenceSeconds = fullSize.map { Double($0.silence) / 1e9 }
     }
 }

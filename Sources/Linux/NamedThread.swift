@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Glibc
+import Synchronization
 
 /// A thread outside Swift's pools, for packets and for calls that block.
 package final class NamedThread: Sendable {
     private let id: UInt64
+    private let isJoined = Atomic(false)
 
     /// Starts `body` on a new thread with all signals blocked.
     ///
@@ -25,8 +28,18 @@ package final class NamedThread: Sendable {
         self.id = id
     }
 
+    /// The thread goes on. Its stack is freed when it ends, because nobody can wait for that any more.
+    deinit {
+        if !isJoined.load(ordering: .acquiring) {
+            pthread_detach(pthread_t(id))
+        }
+    }
+
     /// Waits for the thread's end. Call it only once.
-    package func join() { cl_thread_join(id) }
+    package func join() {
+        cl_thread_join(id)
+        isJoined.store(true, ordering: .releasing)
+    }
 }
 
 private final class Body: Sendable {
