@@ -1,11 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
-import Consensus
-import Endpoints
 import Fabric
 import FlowState
 import FlowTables
-import Gossip
 import Health
 import Linux
 import Store
@@ -15,9 +12,8 @@ import Wire
 
 /// Runs the health checks of pool members.
 ///
-/// Checks enter the virtual network by a router port named `selvage-monitor`, which manifests don't contain. The leader creates one for
-/// each router that balances a monitored pool. It selects a host that answers, and another one if that host fails. Each node runs the
-/// checks of the monitor ports that it hosts, and stands in for ports that it can't reach (``CheckScope``).
+/// Checks enter the virtual network by a router port named `selvage-monitor`, which ``MonitorPortService`` places. Each
+/// node runs the checks of the monitor ports that it hosts, and stands in for ports that it can't reach (``CheckScope``).
 final class MonitorService: NodeService {
     private let context: NodeContext
     private let flowState: StateService
@@ -40,7 +36,7 @@ final class MonitorService: NodeService {
     private static let patience: UInt64 = 10_000_000_000
     /// Longest pause between two attempts to open a router's monitor.
     private static let longestPause = Duration.seconds(30)
-    /// Interval at which the leader checks whether the hosts of monitor ports answer.
+    /// Interval at which failed monitors and stopped hosts are looked at.
     private static let (interval, pauseWithoutPools) = (Duration.milliseconds(200), Duration.seconds(1))
     /// Interval at which virtual addresses are checked for members.
     private static let surveyInterval = Duration.seconds(1)
@@ -204,12 +200,10 @@ final class MonitorService: NodeService {
         }
     }
 
-    // MARK: - Monitor ports
+    // MARK: - Watching
 
-    /// Retries failed monitors, and reports virtual addresses without members. On the leader, also keeps
-    /// monitor ports on hosts that answer.
+    /// Retries failed monitors, avoids stopped hosts, and reports virtual addresses without members.
     func run() async {
-        var plan = MonitorPortPlan()
         var surveyed = ContinuousClock.now
         var stopped = StoppedHosts()
         while !Task.isCancelled {
@@ -223,38 +217,6 @@ final class MonitorService: NodeService {
                     context.alarms.set(.pool, context.agent.poolAlarms(context.replica.state.topology))
                 }
             }
-            guard context.replica.agreement.role == .leader else {
-                if plan.settled != nil || !plan.refused.isEmpty { context.alarms.clear(.monitorPorts) }
-                plan = MonitorPortPlan()
-                continue
-            }
-            if peers.view.isUndecided, !isIdle { continue }
-            let state = context.replica.state
-            let basis = MonitorPortPlan.Basis(revision: state.topology.revision, present: present(state))
-            guard plan.isDue(basis, now: .now) else { continue }
-            let due = plan.begin(state.topology.monitorChanges(present: basis.present), now: .now)
-            var isWhole = await submit(due.map { $0 }) == nil
-            // One refused change fails the whole transaction. Submit each by itself, so that other routers are still checked.
-            if !isWhole, due.count > 0 {
-                isWhole = true
-                for change in due {
-                    guard let reason = await submit([change]) else { continue }
-                    if reason.isFinal {
-                        plan.refuse(change.key, reason.text, now: .now)
-                    } else {
-                        isWhole = false
-                    }
-                }
-            }
-            plan.end(due.keys, settled: isWhole ? basis : nil)
-            let first = plan.refused.min { $0.key < $1.key }
-            context.alarms.set(
-                .monitorPorts,
-                first.map {
-                    Alarm(
-                        .monitorPorts, "members behind router \($0.key.device) are not checked: \($0.value.reason)",
-                        remedy: "mend that; the leader keeps trying")
-                })
         }
     }
 
@@ -262,27 +224,6 @@ final class MonitorService: NodeService {
     private func avoid(_ hosts: Set<String>) {
         let changed = context.agent.state.setStopped(Set(hosts.map(Wire.Tag.host)))
         if !changed.isEmpty { context.agent.stateChanged(Set(changed.map { .path(host: $0) })) }
-    }
-
-    /// Submits port changes. Returns `nil` on success, otherwise the reason and whether it is final: a retry would fail, too.
-    private func submit(_ changes: [(key: PortPath, value: Port?)]) async -> (text: String, isFinal: Bool)? {
-        if changes.isEmpty { return nil }
-        let outcome = await context.replica.write(from: .local) { draft in
-            for (path, port) in changes.sorted(by: { $0.key < $1.key }) {
-                if let port { draft.put(TopologyObject(port)) } else { draft.delete(.port(path)) }
-            }
-        }
-        switch outcome {
-        case .done:
-            for case (let path, .exterior(let host, _)?) in changes.map({ ($0.key, $0.value?.attachment) }) {
-                context.say("members behind router \(path.device) are checked from \(host)")
-            }
-            return nil
-        case .refused(.rejected(_, let problems)):
-            return (problems.first.map { "\($0.object) \($0.reason)" } ?? "it was refused", true)
-        case .refused(let refusal): return ("\(refusal.error)", false)
-        case .unknown: return ("\(StoreRefusal.unknownOutcome)", false)
-        }
     }
 
     /// Closes monitors whose router is silent, and retries failed ones when they are due.
@@ -302,22 +243,5 @@ final class MonitorService: NodeService {
                 || running.problems.contains { $0.value.isDue(now: .now) && running.monitors[$0.key] == nil }
         }
         if isDue { follow() }
-    }
-
-    /// Hosts that can run checks: membership doesn't consider them dead, and their tunnels work.
-    private func present(_ state: ClusterState) -> Set<String> {
-        let view = peers.view
-        // If only the leader's own tunnels are broken, the others know better.
-        let connected = view.names { $0.standing?.hasTunnel == true }
-        if view.isIsolated, !connected.isEmpty { return connected }
-        let down = context.agent.reach().dead
-        var present: Set<String> = [context.name]
-        for record in state.nodes.values where record.id != context.replica.id && !down.contains(record.name) {
-            let heard = flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state }
-            if let heard, heard <= .suspect { present.insert(record.name) }
-        }
-        // A node without tunnels reaches no member on another host.
-        let forwarding = present.filter { state.topology.hosts[$0]?.tunnelAddresses.isEmpty == false }
-        return forwarding.isEmpty ? present : forwarding
     }
 }

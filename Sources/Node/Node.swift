@@ -84,7 +84,7 @@ package final class Node: Sendable {
         server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
             follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
-            peers, try MonitorService(context, flowState, peers),
+            peers, try MonitorService(context, flowState, peers), MonitorPortService(context, flowState, peers),
             ServiceWatch(context, flowState, segments), segments, vxlan,
             PathWatch(context, flowState),
             gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,

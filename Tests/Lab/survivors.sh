@@ -105,6 +105,27 @@ lost_members() {
     eventually 20 counted 2 ' up  *answered' ask member t/checked || fail "the members aren't up after the partition"
 }
 
+# The other host leads for a moment, and tries in vain to move the checks.
+stopped_checker() {
+    local checker own process stopped
+    checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
+    [ "$checker" = h1 ] && own=2 || own=1
+    process=$(at "$checker" curl -s --unix-socket "/run/selvage-labs/$lab/$checker.sock" http://x/v1/node/status |
+        sed -n 's/.*"processID" *: *\([0-9]*\).*/\1/p')
+    quietly ask cluster transfer "h$own" || fail "cluster transfer"
+    quietly ask lab cut h1 h2 --both --port tcp/7420 || fail "lab cut"
+    at "$checker" kill "$process"
+    eventually 10 prints ' unknown ' ask tunnels --host "h$own" || fail "the node doesn't stop"
+    stopped=$SECONDS
+    eventually 3 quietly at "t/a/spare$own" timeout 2 python3 "$work/connect.py" 198.18.53.80 || fail "connections fail"
+    [ $((SECONDS - stopped)) -lt 8 ] || fail_timed "connections went to the stopped host for $((SECONDS - stopped)) s"
+    quietly ask lab heal || fail heal
+    eventually 15 quietly ask lab start "$checker" || fail "lab start"
+    has_majority
+    routed 198.18.0.0/24 || fail "nothing is announced"
+    eventually 10 reached || fail "the machine isn't reached"
+}
+
 unbound() {
     routed 198.18.54.1 || fail "the local floating address isn't announced"
     at t/a/spare1 ip link delete eth0
@@ -125,7 +146,7 @@ for number in 1 2; do at t/a/vm$number python3 "$here/talkers.py" serve 80 >"$wo
 for number in 1 2; do says "$work/vm$number" ready || fail "no server"; done
 routed 198.18.0.0/24 || fail "nothing is announced"
 eventually 10 reached || fail "the machine isn't reached"
-for one in ${CASES:-unserved reported leaderless lost_members unbound alone}; do
+for one in ${CASES:-unserved reported leaderless lost_members stopped_checker unbound alone}; do
     $one
     echo "$one: passed after $SECONDS s"
 done

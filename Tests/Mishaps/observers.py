@@ -53,6 +53,18 @@ class Clients:
             process.stdin.close()
 
 
+class RouteLog:
+    """Writes the changes of the provider's routes into the lab's logs."""
+
+    def __init__(self, lab):
+        with open(f"{lab.directory}/provider-routes.log", "w") as log:
+            command = lab.command("exec", "isp", "--", "ip", "-timestamp", "-tshort", "-4", "monitor", "route")
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def stop(self):
+        self.process.terminate()
+
+
 class Writer:
     """Makes bridges, each by another node."""
 

@@ -12,7 +12,7 @@ import time
 import schedule
 from lab import Broken, Lab, wait_for
 from layout import GATEWAYS, Layout
-from observers import Clients, Reader, Writer
+from observers import Clients, Reader, RouteLog, Writer
 from rules import Judge
 
 # Seconds in which all has to work and be green again, once the last mishap has ended.
@@ -35,7 +35,7 @@ class Run:
         self.mishaps = []
         self.story = [f"seed {seed}: {self.layout}"]
         self.began = time.monotonic()
-        self.clients = self.writer = self.reader = None
+        self.clients = self.writer = self.reader = self.routes = None
 
     def clock(self, moment):
         return f"{moment - self.began:.1f} s"
@@ -53,6 +53,7 @@ class Run:
             self.lab.at("desk", "ip", "route", "replace", network, "via", gateway)
         nodes = self.lab.request("h1", "GET", "/v1/cluster", seconds=30)["nodes"]
         self.voters = {node["name"] for node in nodes if node["role"] == "voter"}
+        self.routes = RouteLog(self.lab)
         self.clients = Clients(self.lab, self.layout, 0.5 * self.slowness, self.timeout)
         self.writer = Writer(self.lab, self.layout, 0.4 * self.slowness)
         self.reader = Reader(self.lab, self.layout, 1 * self.slowness)
@@ -156,7 +157,7 @@ class Run:
         return place
 
     def stop(self):
-        for observer in (self.clients, self.reader):
+        for observer in (self.clients, self.reader, self.routes):
             if observer:
                 observer.stop()
         self.lab.run("down")
