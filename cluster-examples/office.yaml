@@ -1,6 +1,6 @@
 # A bridge that reaches into an office: two hosts have a cable to the same switch there, VLAN 100 of which is the bridge's network.
 # The two ports are one segment: the one that works and has the higher preference carries, the other one stands by. When its cable,
-# host or tunnels die the other takes over within a third of a second, and tells the switch.
+# host or tunnels die the other takes over within 0.8 s, and tells the switch.
 #
 #   selvage lab exec printer -- ping 10.0.1.11
 #   selvage lab exec h1 -- ip link set lan0 down      the first cable is cut

@@ -57,9 +57,11 @@ struct ReportTests {
     @Test func `the manual lists the counters as they are declared`() throws {
         let file = URL(filePath: #filePath).appending(path: "../../../docs/counters.md").standardized
         let page = try String(contentsOf: file, encoding: .utf8)
-        let expected =
+        let handwritten = try #require(page.range(of: "\n## Drop reasons"))
+        let generated =
             page.components(separatedBy: "\n## ")[0] + section("selvage datapath", PacketCounts.counters)
             + section("selvage state peers", ReplicationCounts.counters)
+        let expected = generated + String(page[handwritten.lowerBound...])
         if getenv("SELVAGE_WRITE_REFERENCE") != nil {
             return try expected.write(to: file, atomically: true, encoding: .utf8)
         }

@@ -13,10 +13,11 @@ package struct Counter<Source: Sendable>: Sendable {
     /// `nil` if the figure isn't available now.
     let value: @Sendable (Source) -> UInt64?
     let metric: Metric?
+    /// Meaning in the manual. Figures that share a metric each need their own.
     let help: String
 
-    init(_ name: String?, _ value: @escaping @Sendable (Source) -> UInt64?, _ metric: Metric) {
-        (self.name, self.value, self.metric, help) = (name, value, metric, metric.help)
+    init(_ name: String?, _ value: @escaping @Sendable (Source) -> UInt64?, _ metric: Metric, help: String? = nil) {
+        (self.name, self.value, self.metric, self.help) = (name, value, metric, help ?? metric.help)
     }
 
     /// A figure without a metric.

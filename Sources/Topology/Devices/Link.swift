@@ -22,8 +22,7 @@ package struct Link: Record {
         ).only(if: \.isOfRouter),
         Field("peer", \.peerAddresses, .list(.interfaceAddress), "Routers: addresses of the other router").only(
             if: \.isOfRouter),
-        Field("port", \.near, .record(fields: portFields, blank: blank.near), "Routers: settings of this router's port")
-            .inline().only(if: \.isOfRouter),
+        Field("port", \.near, portForm, "Routers: settings of this router's port").inline().only(if: \.isOfRouter),
     ]
 
     private static let device = Form<String>.checked("a name, or tenant/name") {
@@ -33,6 +32,19 @@ package struct Link: Record {
     private static let portFields = Port.fields.filter {
         $0.applies(blank.near) && $0.key.exists(in: .manifest) && $0.key.name != "peer"
             && ($0.key.access == .tenants || $0.key.name == "granted")
+    }
+    /// Rewords the keys whose help mentions a machine, because a link has none.
+    private static var portForm: Form<Port> {
+        var form = Form<Port>.record(fields: portFields, blank: blank.near)
+        if let mac = form.keys.firstIndex(where: { $0.name == "mac" }) {
+            form.keys[mac].usual = "generated"
+            form.keys[mac].help = "Routers: MAC of this router's port"
+        }
+        if let address = form.keys.firstIndex(where: { $0.name == "address" }) {
+            form.keys[address].usual = "the first of each `subnet`"
+            form.keys[address].help = "Routers: addresses of this router's port; 64 at most"
+        }
+        return form
     }
     private var isOfRouter: Bool { near.kind == .router }
 
