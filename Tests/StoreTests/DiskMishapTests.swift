@@ -187,6 +187,14 @@ import Topology
         #expect(watch.look(at: [sighting], last: 1, leader: "n3").isEmpty)
     }
 
+    @Test func `a voter that was down counts when it has answered a check`() {
+        var watch = MemberWatch(earlier: [Shortfall(node: id, isDown: true, cause: "n2 is down", remedy: "start it")])
+        let sighting = MemberWatch.Sighting(id: id, name: "n2", isVoter: true, isHeard: true, match: 1)
+        #expect(watch.look(at: [sighting], last: 1, leader: "n1").map(\.isDown) == [true])
+        watch.answered(id, own: nil)
+        #expect(watch.look(at: [sighting], last: 1, leader: "n1").isEmpty)
+    }
+
     @Test func `only three or more voters promise a reserve`() {
         let down = [Shortfall(node: id, isDown: true, cause: "n2 is down", remedy: "start it")]
         let alarms = (2...5 as ClosedRange<UInt64>).map {

@@ -62,7 +62,8 @@ extension ClusterAnswer {
         let nodes = state.nodes.values.sorted { $0.name < $1.name }.map { node in
             NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
         }
-        var alive = Set(nodes.filter { $0.status != "down" && $0.shortfall == nil }.map(\.id))
+        var alive = Set(nodes.filter { $0.status != "down" }.map(\.id))
+        alive.subtract(status.shortfalls.map(\.node.description))
         // The leader may not get entries to a node whose requests it doesn't answer.
         if known == nil { alive.remove(status.id.description) }
         let spare = { (voters: [NodeID]) in voters.count { alive.contains($0.description) } - (voters.count / 2 + 1) }

@@ -43,6 +43,7 @@ struct MemberWatch {
 
     /// Notes the answer to a ``MemberCheck``.
     mutating func answered(_ id: NodeID, own: Shortfall?) {
+        records[id]?.silent = 0
         records[id]?.unanswered = 0
         records[id]?.own = own.map { Shortfall(node: id, cause: $0.cause, remedy: $0.remedy) }
     }
@@ -73,6 +74,10 @@ struct MemberWatch {
         record.stuck = member.match < due && !hasMoved ? old.stuck + 1 : 0
         // Only voters are checked in every round.
         record.unanswered = member.isVoter ? old.unanswered + 1 : 0
+        // A voter's disk may have failed while it was down, so it counts again only when it has answered a check.
+        if old.silent >= Self.silentRounds, (1..<Self.unansweredRounds).contains(record.unanswered) {
+            record.silent = old.silent
+        }
         return record
     }
 
