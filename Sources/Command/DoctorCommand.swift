@@ -137,12 +137,13 @@ struct DoctorCommand: ReportingCommand {
                     data == nil
                     ? "systemctl restart selvage; journalctl -u selvage"
                     : "end it if it hangs, and start it: \(ClusterCommand.start(directory.path))"
+                        + (client.socket.map { " --socket \($0)" } ?? "")
                 absence = .stopped(reason: briefly(error), start: start)
             }
         }
         var patient = isInUse ? await Patient(stopped: directory) : await Patient(new: directory, planned)
         // The socket of a node that was wiped may be left, and a doctor waits in place of a node.
-        if let absence, isInUse ? waitFor.isEmpty : client.socket != nil {
+        if let absence, isInUse ? waitFor.isEmpty : client.socket != nil && data == nil {
             patient.examination.absences.append(Absence(patient.name, absence))
         }
         return patient

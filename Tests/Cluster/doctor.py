@@ -125,6 +125,7 @@ def waiting(host, *visitors):
 def alone():
     result = doctor("a")
     check("a new host has no problem", result["isHealthy"] and {"disk", "programs"} <= result["passed"].keys())
+    check("nor with the socket that its node will have", doctor("a", "--socket", c.socket("a"))["isHealthy"])
     check("and no directory was made", not os.path.exists(c.data("a")))
     hold = "import socket, time; s = socket.create_server(('', 7421)); time.sleep(120)"
     holder = subprocess.Popen(c.places["a"].command(sys.executable, "-c", hold))
