@@ -41,7 +41,8 @@ struct StatusCommand: ReportingCommand {
         }
         for host in hosts.subtracting(nodes).sorted()
         where try await !Objects.list(node.client, Port.kind, stale + [("host", host)]).isEmpty {
-            found.append("\(host): has no node, but ports: selvage get ports --host \(host)")
+            found.append(
+                "\(host): has no node, but ports: join it again, or move those of selvage get ports --host \(host)")
         }
         return found
     }

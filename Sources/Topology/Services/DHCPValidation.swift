@@ -61,8 +61,8 @@ extension Topology {
         if let router = subnet.router { checkOwn(router, "router") }
         var total = 0
         for (place, range) in subnet.ranges.enumerated() {
-            checkOwn(range.first, "range begins with")
-            checkOwn(range.last, "range ends with")
+            checkOwn(range.first, "the range's start")
+            checkOwn(range.last, "the range's end")
             if family == .ipv6, range.first.high != range.last.high {
                 problem("range \(range) is of more than one /64", "name a range of each")
             } else if range.count == 0 {
