@@ -20,13 +20,16 @@ import Wire
             var generator = NeutronGenerator(random: SeededRandom(seed: SeededRandom.seed), resources: cloud.resources)
             let requests = RequestSearchTests.requests / 4
             var changes = 0
+            // Some attributes, such as `device_id`, store any text, and later answers repeat it.
+            var stored = ""
             for number in 1...requests {
                 let before = site.topology.revision
                 let request = generator.next()
                 let answer = await acme.send(request.method, request.path, request.body)
                 var crossing = answer.status >= 500 ? "status \(answer.status)" : nil
-                if let id = cloud.hidden.first(where: { answer.text.contains($0) && !request.description.contains($0) })
-                {
+                if let id = cloud.hidden.first(where: {
+                    answer.text.contains($0) && !(stored + request.description).contains($0)
+                }) {
                     crossing = "the answer names \(id)"
                 }
                 let isChanged = site.topology.revision != before
@@ -39,9 +42,11 @@ import Wire
                 guard isChanged else { continue }
                 generator.note(answer.json)
                 changes += 1
+                stored += request.body
                 guard changes % Self.changesPerScene == 0 else { continue }
                 try await site.restore(scene)
                 generator.resources = cloud.resources
+                stored = ""
             }
             #expect(changes > requests / 12, "too few requests are valid to search anything")
         }
