@@ -93,6 +93,10 @@ cluster-troubles:
 	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
 	/usr/bin/python3 Tests/Cluster/blocking.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Cluster/outside.py $(abspath $(BIN))
+	$(if $(DEPTH),/usr/bin/python3 Tests/Cluster/outside.py $(abspath $(BIN)) crowd)
+	/usr/bin/python3 Tests/Cluster/published.py $(abspath $(BIN))
+	$(if $(DEPTH),ROUNDS=100 )/usr/bin/python3 Tests/Cluster/exits.py $(abspath $(BIN))
 
 cluster-life:
 	/usr/bin/python3 Tests/Cluster/life.py $(abspath $(BIN))
@@ -126,7 +130,7 @@ operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard
 integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
 	@.ci/setup integrations
 	lintian --allow-root .build/deb/*.deb
-	for part in $(or $(PART),podman cri docker libvirt lxd openstack together); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
+	for part in $(or $(PART),podman cri docker compose libvirt lxd openstack together firstday); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
 	$(if $(PART),,for version in $(RELEASED); do old=$$(Tests/Cluster/build-release $$version) && \
 		/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$old" || exit; done)
 

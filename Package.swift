@@ -93,6 +93,9 @@ let package = Package(
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
+        // ... and the only writer of a host's own network.
+        room("HostStack", ["Wire", "Linux", "Netlink", "CLinux"], small),
+
         // ... and what doctor's measurements mean.
         room("Diagnosis", ["Wire", "Fields"], small),
 
@@ -110,7 +113,7 @@ let package = Package(
             inlined
         ),
         room("FlowTables", ["Wire", "Topology"], inlined),
-        room("Datapath", ["Wire", "Linux", "Netlink", "CLinux", "CNetlink"]),
+        room("Datapath", ["Wire", "Linux", "Netlink", "HostStack", "CLinux", "CNetlink"]),
         room(
             "Store",
             [
@@ -139,6 +142,9 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
             ], compact),
 
+        // ... and what a topology needs of a host's own network.
+        room("HostSide", ["Wire", "Fields", "Topology", "Machines", "HostStack", "Netlink"], small),
+
         // ... and what OpenStack's resources mean.
         room("Neutron", ["Wire", "Fields", "Topology", "Machines"], small),
 
@@ -147,14 +153,14 @@ let package = Package(
             "Agent",
             [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux",
-                "Netlink", .product(name: "DequeModule", package: "swift-collections"),
+                "Netlink", "HostStack", .product(name: "DequeModule", package: "swift-collections"),
             ]),
 
         // ... and how members of pools are checked, from inside their network.
         room(
             "Names",
             [
-                "Wire", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"),
+                "Wire", "Topology", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         room(
@@ -189,7 +195,8 @@ let package = Package(
 
         // ... and how container runtimes and hypervisors connect their machines.
         room(
-            "Runtimes", ["Wire", "Fields", "Topology", "Machines", "Store", "Endpoints", "API", "Linux", "Netlink"],
+            "Runtimes",
+            ["Wire", "Fields", "Topology", "Machines", "Store", "Endpoints", "API", "Linux", "Netlink", "HostStack"],
             small),
 
         // ... and how hosts and the paths between them are measured.
@@ -206,7 +213,7 @@ let package = Package(
             "Node",
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
-                "Datapath", "Manifest", "Machines", "Runtimes", "Diagnosis", "Doctor",
+                "Datapath", "Manifest", "Machines", "HostStack", "HostSide", "Runtimes", "Diagnosis", "Doctor",
                 "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API", "Founding",
                 "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
@@ -260,7 +267,7 @@ let package = Package(
         tests("Topology", ["Wire"]),
         tests("Manifest", ["Wire", "Fields", "Topology"]),
         tests("Simulation", ["Wire", "Topology", "Fabric", "FlowTables"]),
-        tests("Datapath", ["Wire", "Linux", "Netlink", "CLinux"]),
+        tests("Datapath", ["Wire", "HostStack", "Linux", "Netlink", "CLinux"]),
         tests("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),
         tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
         tests("Consensus", ["ClusterSimulation"]),
@@ -270,6 +277,7 @@ let package = Package(
         tests("Gateway", ["Wire", "Topology", "Manifest", "Netlink", "Linux", "CLinux"]),
         tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
         tests("Machines", ["Wire", "Fields", "Topology"]),
+        tests("HostSide", ["Wire", "Fields", "Topology", "Machines", "HostStack", "Netlink"]),
         tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
         tests(
             "Endpoints",
@@ -321,7 +329,7 @@ if let fuzzer {
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
                 "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
-                "Neutron", "Diagnosis",
+                "Neutron", "Diagnosis", "HostStack", "Names",
                 "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),
             ],

@@ -51,7 +51,8 @@ struct InterfaceEndpoints {
             problems: [404, 409, 422, 503]
         ) { [node] call in
             let place = try place(call)
-            let request = try InterfaceRequest(checking: call.json, as: place.interface)
+            let request = try InterfaceRequest(checking: call.json, as: place.interface).fitted(
+                toFormat: node.replica.state.format)
             if request.keep == 0 {
                 await node.hostThread.run {
                     _ = DroppedErrors.unlessGone("an interface isn't marked, so its port is collected") {
@@ -63,7 +64,11 @@ struct InterfaceEndpoints {
                 ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
             }
             let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
-            return .json(try await node.settle(port, replacing: leg).value(.api))
+            var settings = try await node.settle(port, replacing: leg)
+            // Plugins of version 0.3.0 name no container, and refuse fields that they don't know.
+            settings.hasWayOut =
+                request.container != nil && node.replica.state.topology.outsideRouter(of: port.path.device) != nil
+            return .json(settings.value(.api))
         }
     }
 
@@ -75,9 +80,9 @@ struct InterfaceEndpoints {
             answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
         ) { [node] call in
             let place = try place(call)
-            if let port = try await node.edit(for: call, { $0.release(place) }), port.concernsLegs {
+            if let port = try await node.edit(for: call, { $0.release(place) }), port.concernsHost {
                 // The port is gone in any case. The node retries, and reports what fails.
-                try? await node.updateLeg(in: port.path.device)
+                try? await node.updateHost(for: nil)
             }
             return .empty
         }
@@ -92,12 +97,8 @@ extension NodeInterface {
         let topology = replica.state.topology
         let settings = GuestSettings(of: port, on: name, in: topology)
         do {
-            if port.concernsLegs {
-                // The log doesn't compare published ports, so two machines that start together may have got the same.
-                var (edit, copy) = (TopologyEdit(topology), port)
-                try edit.publish(port.published, by: &copy, isPresent: isPresent)
-                try await updateLeg(in: port.path.device)
-            }
+            // The log doesn't compare published ports. Of two machines that start together, the host refuses the later.
+            if port.concernsHost { try await updateHost(for: port) }
             // A slow node elsewhere must not fail the start of a machine.
             _ = await wait(for: topology.revision, seconds: 2)
             if interfaceExists(settings.interface), let problem = await problem(of: port.path) {
@@ -108,6 +109,7 @@ extension NodeInterface {
             do {
                 try await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
             } catch { DroppedErrors.note("a port that doesn't work stays connected", error) }
+            if port.concernsHost { try? await updateHost(for: nil) }
             throw error
         }
         return settings

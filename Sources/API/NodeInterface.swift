@@ -23,8 +23,10 @@ package protocol NodeInterface: ReplicatedNode {
 
     /// Whether an interface of this host leads to a machine.
     func isPresent(_ interface: String) -> Bool
-    /// Makes the host's own legs and published ports match the topology. Throws if that fails for this bridge.
-    func updateLeg(in bridge: DevicePath) async throws
+    /// Makes the host's own network match the topology. Throws if that fails for a port, which has just been connected.
+    func updateHost(for port: Port?) async throws
+    /// The ports of this host that are published, or that its own servers have.
+    func takenPorts(_ transport: PublishedPort.Transport) async throws -> [PublishedPort]
     /// The reason why a port that belongs on this host isn't bound.
     func problem(of port: PortPath) async -> String?
     /// Gives a closed interface back to its host. Returns false if it wasn't closed.

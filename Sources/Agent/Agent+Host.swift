@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import HostStack
 import Synchronization
 import Topology
 import Wire

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import Linux
 import Topology
 import Wire
 

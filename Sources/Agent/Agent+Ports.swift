@@ -124,7 +124,7 @@ extension Agent {
         var addresses: Set<IPAddress> = []
         // Health checks from this host, and clients next to a pool's members, reach the members from the router's own addresses.
         if !router.translation.virtual.isEmpty {
-            for port in topology.ports(of: router.path) where !port.isMonitor {
+            for port in topology.ports(of: router.path) where !port.isMonitor && !port.path.isOutside {
                 addresses.formUnion(port.addresses.map(\.address))
             }
         }

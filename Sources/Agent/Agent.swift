@@ -4,6 +4,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Gossip
+import HostStack
 import Linux
 import Netlink
 import Simulation
@@ -128,14 +129,14 @@ package final class Agent: Sendable {
             let epoch = Epoch(
                 fabric: control.fabric, bound: [:], tunnelPorts: [:], avoided: prober.avoided)
             var threads: [PacketThread] = []
-            let nameConnections = SharedNameConnections()
+            let bridgeConnections = SharedBridgeConnections()
             let shares = TenantShares()
             try datapath.start { index in
                 let thread = PacketThread(
                     index: index, epoch: epoch, state: state, prober: prober,
                     installsStanding: index == 0 || !datapath.sharesFlows, sharesFlows: datapath.sharesFlows,
                     broadcast: { announcer.broadcast($0) },
-                    logRule: logRule, forwardQuestion: forwardQuestion, nameConnections: nameConnections,
+                    logRule: logRule, forwardQuestion: forwardQuestion, bridgeConnections: bridgeConnections,
                     shares: shares,
                     claims: claims)
                 threads.append(thread)
@@ -219,6 +220,7 @@ package final class Agent: Sendable {
     package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
         var endings: Set<Ending> = []
         var addresses: Set<RouterAddress> = []
+        var announcements: [PortPath: [[UInt8]]] = [:]
         let adopted = control.withLock { control in
             let old = control.topology
             let difference = TopologyDifference(from: control.topology, to: topology)
@@ -253,6 +255,7 @@ package final class Agent: Sendable {
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
                 addresses = control.fabric.addressesToAnnounce(since: old, difference)
+                announcements = containerAnnouncements(difference, control)
             }
             if !control.hasInherited {
                 control.hasInherited = true
@@ -262,6 +265,7 @@ package final class Agent: Sendable {
         }
         for reply in adopted { _ = reply.take() }
         if !addresses.isEmpty { announcer.tellFirst(.announce(addresses)) }
+        if !announcements.isEmpty { announce(announcements) }
         // Only now: by the old topology, packets would begin the same connections again.
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }

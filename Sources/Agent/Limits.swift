@@ -36,12 +36,16 @@ package enum AgentLimits {
     package static let answersPerSecond = 20_000
     /// DNS questions a second to other servers, for each port and packet thread. One thread of the node forwards them all.
     package static let questionsPerSecond = 500
-    /// TCP connections for DNS questions, of a port and of a host. A new one replaces the one unused for longest.
-    static let (nameConnectionsPerPort, nameConnections) = (32, 2048)
+    /// TCP connections for DNS and metadata, of a port and of a host. A new one replaces the one unused for longest.
+    static let (bridgeConnectionsPerPort, bridgeConnections) = (32, 2048)
     /// Unanswered questions of such a connection. Beyond them, further data waits.
     static let openNameQuestions = 64
     /// Unacknowledged bytes of answers of such a connection. Beyond them, it is reset.
     static let nameAnswerBytes = 131_072
+    /// Length of the head of a request for metadata.
+    static let metadataRequestBytes = 4096
+    /// Ports of one change whose machines' addresses are announced.
+    static let announcedMachines = 64
     /// Attempts to decide a packet, if other packets keep taking its translation port.
     package static let translationAttempts = 4
     /// Time after which an unused block of translation ports is returned.

@@ -61,7 +61,7 @@ extension PacketThread {
         removeFlowsMissingState(thread)
         releaseStrays(thread)
         advertise(thread)
-        tickNameConnections(thread)
+        tickBridgeConnections(thread)
         var silent: Set<Tag> = []
         for due in neighborQueue.due(now: now) {
             switch due {

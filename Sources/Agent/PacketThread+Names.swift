@@ -2,27 +2,37 @@
 import Datapath
 import Fabric
 import Simulation
+import Topology
 import Wire
 
-/// DNS questions of machines. The simulation answers those by UDP at once. For those by TCP, ``NameConnections`` first reassembles the
+/// DNS questions of machines. The simulation answers those by UDP at once. For those by TCP, ``BridgeConnections`` first reassembles the
 /// segments.
 extension PacketThread {
     /// Forwards a question to other servers. Returns false if its port asks too often.
     @discardableResult
     func forward(_ question: NameQuestion) -> Bool {
+        guard mayAsk(question.client) else { return false }
+        forwardQuestion(question)
+        return true
+    }
+
+    private func mayAsk(_ client: BridgeClient) -> Bool {
         let budget = RateLimit(perSecond: AgentLimits.questionsPerSecond)
-        if questionBudget[question.client.port, default: budget].take(now: now) {
-            forwardQuestion(question)
-            return true
-        }
+        if questionBudget[client.port, default: budget].take(now: now) { return true }
         counters.rateLimited &+= 1
         return false
     }
 
-    /// Takes a segment of a connection with a bridge's name server.
-    func take(_ segment: NameSegment, _ thread: any DatapathThread, generation: Int) {
+    /// Takes a segment of a connection with a bridge's name server or metadata service.
+    func take(_ segment: BridgeSegment, _ thread: any DatapathThread, generation: Int) {
         guard let port = epoch.fabric.port(segment.client.port), mayAnswer(port) else { return }
-        let (replies, questions) = nameConnections.withLock { $0.take(segment, now: now) }
+        let (replies, questions) = bridgeConnections.withLock { connections in
+            connections.take(segment, now: now) { head in
+                let topology = epoch.fabric.topology
+                guard mayAsk(segment.client), let own = topology.ports[epoch.fabric.path(port)] else { return nil }
+                return MetadataPages(of: own, in: topology).response(to: head)
+            }
+        }
         send(replies, thread, generation: generation)
         for question in questions {
             // One segment may hold many questions, so each counts. Clients don't repeat them by TCP, so each gets an answer.
@@ -36,7 +46,7 @@ extension PacketThread {
     /// Sends a machine the answer to its question.
     func deliver(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread, generation: Int) {
         guard question.connection == nil else {
-            let replies = nameConnections.withLock { $0.answer(answer, to: question, now: now) }
+            let replies = bridgeConnections.withLock { $0.answer(answer, to: question, now: now) }
             return send(replies, thread, generation: generation)
         }
         guard let port = epoch.fabric.port(question.client.port) else { return }
@@ -44,13 +54,13 @@ extension PacketThread {
     }
 
     /// Sends what is due on connections. The first thread does this for all.
-    func tickNameConnections(_ thread: any DatapathThread) {
+    func tickBridgeConnections(_ thread: any DatapathThread) {
         guard index == 0, now >= nextNameTick else { return }
         nextNameTick = now &+ UInt64(UpcallHandlerTiming.tickMilliseconds) * 1_000_000
-        send(nameConnections.withLock { $0.tick(now: now) }, thread, generation: 0)
+        send(bridgeConnections.withLock { $0.tick(now: now) }, thread, generation: 0)
     }
 
-    private func send(_ replies: [NameConnections.Reply], _ thread: any DatapathThread, generation: Int) {
+    private func send(_ replies: [BridgeConnections.Reply], _ thread: any DatapathThread, generation: Int) {
         for (client, segment) in replies {
             guard let port = epoch.fabric.port(client.port) else { continue }
             send(client.frame(segment), leaving: port, isFromBridge: true, thread, generation: generation + 1)

@@ -97,8 +97,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     let logRule: @Sendable (RuleLog) -> Void
     /// Forwards DNS questions to other servers. The answer arrives as ``Message/deliver(_:to:)``.
     let forwardQuestion: @Sendable (NameQuestion) -> Void
-    let nameConnections: SharedNameConnections
-    /// Time of the next retransmissions and time-outs of ``nameConnections``.
+    let bridgeConnections: SharedBridgeConnections
+    /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
     var nextNameTick: UInt64 = 0
     var ruleCounts = RuleCounts()
     var nextExpiry: UInt64 = 0
@@ -123,7 +123,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         broadcast: @escaping @Sendable (Message) -> Void,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
-        nameConnections: SharedNameConnections = SharedNameConnections(), shares: TenantShares = TenantShares(),
+        bridgeConnections: SharedBridgeConnections = SharedBridgeConnections(), shares: TenantShares = TenantShares(),
         claims: ClaimInbox = ClaimInbox()
     ) {
         self.index = index
@@ -136,7 +136,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.broadcast = broadcast
         self.logRule = logRule
         self.forwardQuestion = forwardQuestion
-        self.nameConnections = nameConnections
+        self.bridgeConnections = bridgeConnections
         self.shares = shares
         self.claims = claims
         simulator = Simulator(fabric: epoch.fabric, state: state)
@@ -253,7 +253,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Sends the packets that the last simulation generated.
     func sendGenerated(_ thread: any DatapathThread, generation: Int) {
         if let question = simulator.verdict.question { forward(question) }
-        if let segment = simulator.verdict.nameSegment { return take(segment, thread, generation: generation) }
+        if let segment = simulator.verdict.bridgeSegment { return take(segment, thread, generation: generation) }
         if simulator.verdict.packets.isEmpty { return }
         let packets = simulator.verdict.packets
         let query = waitedFor

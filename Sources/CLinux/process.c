@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/inotify.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -299,6 +300,12 @@ int cl_enter(int namespace_fd)
 }
 int cl_unshare_network(void) { return unshare(CLONE_NEWNET) < 0 ? -errno : 0; }
 int cl_mount_private(void) { return mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ? -errno : 0; }
+int cl_memory_file(void)
+{
+    int file = memfd_create("selvage", MFD_CLOEXEC);
+    return file < 0 ? -errno : file;
+}
+
 int cl_pipe(int ends[2])
 {
     return pipe2(ends, O_CLOEXEC) < 0 ? -errno : 0;

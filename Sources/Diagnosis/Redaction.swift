@@ -6,7 +6,7 @@ import Fields
 /// A bundle has no file with secrets. But the topology has passwords, and logs quote routing daemons and clients.
 package struct Redaction: Sendable {
     /// Keys of a manifest whose values are secret. Texts are also cut off behind these words.
-    package static let secretKeys = ["password", "snippet"]
+    package static let secretKeys = ["password", "snippet", "userData"]
     private static let mask = "(hidden)"
     /// Keys, tokens and the secrets of flow state are at least this many hexadecimal digits.
     private static let secretDigits = 32
@@ -47,7 +47,7 @@ package struct Redaction: Sendable {
             if isInKey { return Self.mask }
             for secret in sought { Self.replace(secret, in: &line) }
             for word in Self.secretKeys {
-                guard let found = Self.find(Array(word.utf8), in: line.map { $0 | 0x20 }) else { continue }
+                guard let found = Self.find(Array(word.lowercased().utf8), in: line.map { $0 | 0x20 }) else { continue }
                 line.replaceSubrange(found.upperBound..., with: " \(Self.mask)".utf8)
             }
             return String(decoding: Self.withoutLongNumbers(line), as: UTF8.self)

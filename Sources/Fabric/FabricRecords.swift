@@ -40,6 +40,9 @@ package struct PortRecord: Sendable {
     package var isMonitor = false
     /// Whether an uplink's routing daemon is attached to it.
     package var isDaemon = false
+    /// Whether it leads from a router to a host's own stack.
+    package var isOutside = false
+    var hasMetadata = false
     /// For an uplink, the port of its daemon; for a daemon's port, the uplink; -1: neither.
     package var companion: Int32 = -1
     package var isEnabled: Bool
@@ -152,6 +155,8 @@ package struct RouterRecord: Sendable {
     package var translation: Int32
     /// Whether hosts prefer their own uplinks among learned routes of equal cost.
     package var prefersNear = false
+    /// Whether an operator has opened link-local addresses beyond its way out.
+    package var reachesLinkLocal = false
     /// The port that leads to the gateways of static routes of equal cost. ``noHops``: there are no such routes.
     /// ``manyHopPorts``: several ports lead to them.
     package var hopPort = RouterRecord.noHops

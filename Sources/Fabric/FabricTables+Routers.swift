@@ -23,7 +23,8 @@ extension FabricTables {
         let before = routing.size
         waste += Int(record.size)
         record.isEnabled = router.isEnabled
-        record.prefersNear = router.bgp?.prefersNear ?? false
+        record.prefersNear = router.prefersNear || router.bgp?.prefersNear == true
+        record.reachesLinkLocal = router.reach.contains(where: \.isLinkLocal)
         record.hopPort = FabricTables.hopPort(entries)
         record.inbound = policy.chain(router.filters.inbound, of: router.path.tenant)
         record.outbound = policy.chain(router.filters.outbound, of: router.path.tenant)

@@ -209,6 +209,9 @@ package struct FabricTables: Sendable {
         record.tenant = .tenant(port.path.device.tenant)
         record.isRouter = port.kind == .router
         record.isMonitor = port.isMonitor
+        record.isOutside = record.isRouter && port.path.isOutside
+        record.hasMetadata = !port.metadata.isEmpty
+        names.setAliases(of: index, port)
         if port.uplink != nil || port.path.isDaemon {
             record.isDaemon = port.path.isDaemon
             record.companion = self.index(of: record.isDaemon ? port.path.uplink : port.path.daemon) ?? -1
@@ -225,7 +228,7 @@ package struct FabricTables: Sendable {
         tunnelEnds.set(port.vxlan, of: index)
         record.hasGrants = !port.granted.isEmpty
         if record.hasGrants || old.hasGrants { granted[index] = record.hasGrants ? port.granted : nil }
-        record.mtu = Int32(topology.vxlanMTU(of: port) ?? 0)
+        record.mtu = Int32(record.isOutside ? topology.outsideMTU : topology.vxlanMTU(of: port) ?? 0)
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
         record.relaysDHCP = !port.dhcpRelay.isEmpty
         if record.relaysDHCP || old.relaysDHCP { dhcpServers[index] = record.relaysDHCP ? port.dhcpRelay : nil }
@@ -295,7 +298,9 @@ package struct FabricTables: Sendable {
         if !standIns.isEmpty { noteStandIn(index, groups) }
         if old.tunnelKey != record.tunnelKey {
             if old.tunnelKey != 0 { portOfKey.remove(UInt64(old.tunnelKey), index) }
-            if record.tunnelKey != 0 { portOfKey.insert(UInt64(record.tunnelKey), index) }
+            // A router's ports to all hosts have one key, which means this host's.
+            let isOthers = record.isOutside && record.attachment == .remote
+            if record.tunnelKey != 0, !isOthers { portOfKey.insert(UInt64(record.tunnelKey), index) }
         }
     }
 
@@ -320,12 +325,14 @@ package struct FabricTables: Sendable {
         var remote: [FloodHost] = []
         var links: [Int32] = []
         var routerPorts: [Int32] = []
+        var hasMetadata = !bridge.metadata.isEmpty
         for number in portsOfBridge[Int(index)] {
             let port = ports[Int(number)]
             if port.vlanKind == .trunk || port.vlan != 0 { record.isVLANAware = true }
             if port.attachment == .peer, !ports[Int(port.peer)].isRouter { links.append(number) }
             if port.attachment == .peer, ports[Int(port.peer)].isRouter { routerPorts.append(port.peer) }
             if port.receivedChain >= 0 { record.hasGuardedPorts = true }
+            if port.hasMetadata { hasMetadata = true }
             guard port.isEnabled else { continue }
             switch port.attachment {
             case .local, .peer: near.append(number)
@@ -350,12 +357,14 @@ package struct FabricTables: Sendable {
         waste += Self.put(near, &floodPorts, &record.floodPortStart, &record.floodPortCount)
         waste += Self.put(far, &floodHosts, &record.floodHostStart, &record.floodHostCount)
         bridges[Int(index)] = record
-        if responders[index] != nil || BridgeResponders.isWanted(by: bridge) {
-            fillResponders(index, bridge)
+        if hasMetadata || BridgeResponders.isWanted(by: bridge) {
+            fillResponders(index, bridge, hasMetadata: hasMetadata)
+        } else if responders[index] != nil {
+            removeResponders(index)
         }
     }
 
-    private mutating func fillResponders(_ index: Int32, _ bridge: Bridge) {
+    private mutating func fillResponders(_ index: Int32, _ bridge: Bridge, hasMetadata: Bool) {
         var routers: [DHCPProgram.RouterPort] = []
         var mtus: [Int32] = hosts.filter(\.isReachable).map(\.mtu)
         // A lease outlives the time in which this host is alone.
@@ -370,8 +379,8 @@ package struct FabricTables: Sendable {
             routers.append(.init(addresses: Array(own), mac: far.mac, index: port.peer, relaysDHCPv6: relays))
         }
         let mtu = Int(mtus.min() ?? 1500)
-        guard BridgeResponders.isWanted(by: bridge) else { return removeResponders(index) }
-        let services = BridgeResponders(bridge, routers, mtu: mtu, hosts: Array(hostNames), local: localHost)
+        let services = BridgeResponders(
+            bridge, routers, hasMetadata: hasMetadata, mtu: mtu, hosts: Array(hostNames), local: localHost)
         guard responders.updateValue(services, forKey: index) == nil else { return }
         for mac in services.ownMACs { bridgeOfMAC.insert(mac.bits, index) }
     }

@@ -47,6 +47,10 @@ extension TopologyDifference {
         for change in portChanges {
             let path = change.path
             tags.insert(.port(path))
+            // The first port with metadata turns the service on for its whole bridge.
+            if change.after?.metadata.isEmpty == false, change.before?.metadata.isEmpty != false {
+                tags.insert(.bridge(path.device))
+            }
             if change.before?.vxlan != change.after?.vxlan { tags.insert(.tunnelEnds) }
             for case let port? in [change.before, change.after] {
                 // All ports of a bridge are near the same bridges.

@@ -52,6 +52,8 @@ package struct NodeDirectory: Sendable {
     package var standInSocket: String { path + "/stand-in.sock" }
     package var interfacesFile: String { path + "/interfaces" }
     package var translatedSourcesFile: String { path + "/translated-sources.json" }
+    /// The addresses of other hosts, which machines must not reach by a way out.
+    package var hostAddressesFile: String { path + "/host-addresses.json" }
 
     /// Key file of an authority. Only voters have it.
     package func authorityKeyFile(_ fingerprint: String) -> String { path + "/authority-\(fingerprint.prefix(16)).key" }

@@ -17,8 +17,8 @@ extension Supervisor {
             Supervisor.disableIPv6(on: bridge)
             try route.setUp(bridge)
             for (place, path) in lan.ports.enumerated() {
-                guard case .exterior(let host, let interface)? = manifest.topology.ports[path]?.attachment,
-                    let there = world.hosts[host]
+                guard let port = manifest.topology.ports[path], let interface = port.card ?? port.interface,
+                    let there = port.host.flatMap({ world.hosts[$0] })
                 else { continue }
                 let cable = "lan\(number)p\(place)"
                 try route.addVeth(cable, mtu: 1500, peer: interface, peerNamespace: there.descriptor.number)

@@ -33,6 +33,16 @@ package struct RunningProcess: Sendable {
     }
 
     /// Numeric names in a directory.
+    /// The inodes of its sockets.
+    package var sockets: [UInt32] {
+        Self.numbers(in: "/proc/\(pid)/fd").compactMap { number in
+            guard let target = targetOfLink("/proc/\(pid)/fd/\(number)"), target.hasPrefix("socket:[") else {
+                return nil
+            }
+            return UInt32(target.dropFirst("socket:[".count).dropLast())
+        }
+    }
+
     private static func numbers(in path: String) -> [Int32] {
         guard let directory = opendir(path) else { return [] }
         defer { closedir(directory) }

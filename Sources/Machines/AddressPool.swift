@@ -5,6 +5,8 @@ import Wire
 /// The free addresses of a bridge. An address is claimed by storing a port with it: the log refuses the second of two claims.
 package struct AddressPool {
     private let bridge: Bridge
+    /// DHCP's ranges, with those that it has by default.
+    private let leased: [DHCPRange]
     private var taken: Set<IPAddress> = []
     /// Addresses of services, which not even a user may choose. The log compares only those of ports.
     private var reserved: Set<IPAddress> = []
@@ -12,6 +14,7 @@ package struct AddressPool {
     /// - Parameter own: a port whose addresses count as free.
     package init(of bridge: Bridge, in topology: Topology, except own: PortPath? = nil) {
         self.bridge = bridge
+        leased = topology.withOutsideDefaults(bridge).dhcp.flatMap(\.ranges)
         for port in topology.ports.ports(of: bridge.path) where port.path != own {
             let station = port.peer.flatMap { topology.ports[$0] } ?? port
             var used = station.addresses.map { $0.address }
@@ -63,7 +66,6 @@ package struct AddressPool {
     /// Searches from a place that follows from the name. So a restarted container gets its address back without a record of it,
     /// and hosts seldom compete for one address.
     package func freeAddress(for name: String, in networks: [Prefix]) throws -> InterfaceAddress {
-        let leased = bridge.dhcp.flatMap(\.ranges)
         for network in networks {
             for range in ranges(in: network) where range.count > 0 {
                 let start = Int(stableHash(name) % UInt64(range.count))

@@ -17,6 +17,7 @@ package struct GuestSettings: Record {
     package var routes: [DHCPRoute] = []
     package var nameServers: [IPAddress] = []
     package var search: [String] = []
+    package var hasWayOut = false
 
     package static let blank = GuestSettings()
     package static let spelling = Spelling("GuestSettings")
@@ -32,6 +33,7 @@ package struct GuestSettings: Record {
         Field("routes", \.routes, .list(.described("NETWORK via ADDRESS") { DHCPRoute($0) }), "Further routes"),
         Field("dns", \.nameServers, .list(.address), "Name servers"),
         Field("search", \.search, .list(.string), "Search domains"),
+        Field("outside", \.hasWayOut, .flag, "For requests with `container`: whether the bridge has a way out"),
     ]
 
     package func gateway(for address: InterfaceAddress) -> IPAddress? {

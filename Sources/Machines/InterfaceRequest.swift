@@ -16,6 +16,9 @@ package struct InterfaceRequest: Record {
     package var quality = PortQuality()
     package var published: [PublishedPort] = []
     package var keep: UInt32?
+    package var container: String?
+    package var aliases: Set<String> = []
+    package var hasDefaultRoute = true
 
     package static let blank = InterfaceRequest()
     package static let spelling = Spelling("InterfaceRequest")
@@ -32,10 +35,25 @@ package struct InterfaceRequest: Record {
         Field("security", \.security, .set(.name), "Its security groups"),
         Field("qos", \.quality, .record(), "Its rates"),
         Field("published", \.published, .records(), "Ports of the host that lead to the machine"),
+        Field("container", \.container, .optional(.name), "An id that all interfaces of one container have"),
+        Field("aliases", \.aliases, .aliases, "Further DNS names of the new port"),
+        Field(
+            "defaultRoute", \.hasDefaultRoute, .flag,
+            "Whether the machine's default route may lead here. If not, a way out doesn't publish"),
         Field(
             "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without the interface until the port is collected"
         ),
     ]
+
+    /// The request as a cluster of a command format can store it. Containers must start while an upgrade isn't finished.
+    package func fitted(toFormat format: UInt8) -> InterfaceRequest {
+        if format >= 6 { return self }
+        var request = self
+        request.container = nil
+        request.aliases = []
+        request.published = published.singlePorts
+        return request
+    }
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         if port == nil, bridge == nil { throw Mistake("names no bridge", "add bridge: tenant/bridge") }

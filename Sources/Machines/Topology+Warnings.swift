@@ -11,6 +11,7 @@ extension Topology {
             if let mtu = (bridge.dhcp.compactMap(\.mtu) + bridge.advertised.compactMap(\.mtu)).max(), mtu > room {
                 found.append("\(bridge.path): mtu \(mtu) doesn't fit tunnels, which leave \(room)")
             }
+            found += missingDefaults(of: withOutsideDefaults(bridge))
             let networks = bridge.networks
             for port in ports.ports(of: bridge.path) where !port.addresses.isEmpty && port.vlan == .access(0) {
                 for own in port.addresses where !networks.contains(where: { $0.contains(own.address) }) {
@@ -19,6 +20,32 @@ extension Topology {
                 }
             }
         }
+        for router in outsideRouters where tenants.contains(router.path.tenant) {
+            let linked = ports.linked(of: router.path).compactMap { $0.peer?.device }
+            for case let machine? in router.publications.map({ $0.machine(behind: router.path) })
+            where router.routes.isEmpty && !linked.contains(machine.device) {
+                found.append("\(router.path): publishes \(machine), but has no link to that bridge")
+            }
+            for host in Set(router.publications.flatMap(\.hosts)) where !hosts.isEmpty && hosts[host] == nil {
+                found.append("\(router.path): publishes on \(host), which is no host")
+            }
+        }
         return found.sorted().prefix(10).map { "warning: \($0)" }
+    }
+
+    /// Settings that `outside` would supply.
+    private func missingDefaults(of bridge: Bridge) -> [String] {
+        var found: [String] = []
+        if !bridge.dhcp.isEmpty, bridge.dhcp.allSatisfy({ $0.ranges.isEmpty && $0.hosts.isEmpty && !$0.isStateless }),
+            let port = ports(of: bridge.path).first(where: {
+                $0.addresses.isEmpty && $0.peer == nil && $0.vlan == .access(0)
+            })
+        {
+            found.append("\(port.path): gets no lease, because it has no address and dhcp has no range")
+        }
+        if bridge.names?.resolvers.isEmpty == true {
+            found.append("\(bridge.path): dns resolves no names outside; set its forward, or outside on a router")
+        }
+        return found
     }
 }

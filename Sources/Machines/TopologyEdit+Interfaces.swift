@@ -39,7 +39,9 @@ extension TopologyEdit {
             port = try newPort(at: place, request, isPresent)
         }
         (port.attachment, port.keep) = (.exterior(host: place.host, interface: place.interface), request.keep)
-        try publish(request.published, by: &port, isPresent: isPresent)
+        port.container = request.container
+        let isUnanswered = !request.hasDefaultRoute && topology.needsDefaultRoute(toPublish: port)
+        try publish(isUnanswered ? [] : request.published, by: &port, isPresent: isPresent)
         put(port)
         return port
     }
@@ -89,46 +91,15 @@ extension TopologyEdit {
         // The ARP caches of neighbors stay right when the address goes to another container.
         port.mac = request.mac ?? Port.derivedMAC(of: "\(bridge.path) \(port.addresses[0].address)")
         (port.owner, port.security, port.quality) = (request.owner, request.security, request.quality)
+        port.aliases = request.aliases.subtracting([path.name])
         if let same, same.owner == HostLeg.owner, port.security.isEmpty { port.security = same.security }
         return port
-    }
-
-    /// Sets the published ports of a bound port. Takes them from machines that are gone.
-    package mutating func publish(_ wanted: [PublishedPort], by port: inout Port, isPresent: (String) -> Bool) throws {
-        port.published = wanted
-        guard let host = port.host, !wanted.isEmpty else { return }
-        let bridge = port.path.device
-        guard topology.port(at: HostInterface(host: host, interface: HostLeg(bridge).boundInterface)) != nil else {
-            throw MachineError(
-                .invalid, host, "can't publish ports without an address in \(bridge)",
-                "run selvage attach \(bridge) there")
-        }
-        let byNumber = Dictionary(grouping: wanted, by: \.port)
-        for var other in topology.ports(on: host) where other.path != port.path {
-            guard let clash = other.published.first(where: { byNumber[$0.port]?.contains(where: $0.overlaps) == true })
-            else { continue }
-            if isPresent(other.interface ?? "") {
-                throw MachineError(
-                    .inUse, "\(clash.transport) port \(clash.port) of \(host)", "leads to \(other.path)",
-                    "publish another")
-            }
-            other.published = []
-            put(other)
-        }
     }
 }
 
 extension Port {
     /// Whether a program made the port for one interface. A port with a UUID waits for its machine's next start.
     package var endsWithInterface: Bool { owner != nil && uuid == nil }
-}
-
-extension PublishedPort {
-    fileprivate func overlaps(_ other: PublishedPort) -> Bool {
-        guard transport == other.transport else { return false }
-        guard let a = address, let b = other.address else { return true }
-        return a.family == b.family && (a == b || a.isUnspecified || b.isUnspecified)
-    }
 }
 
 extension Topology {
@@ -172,9 +143,4 @@ extension Topology {
         }
         return port
     }
-}
-
-/// Up to 15 hexadecimal digits that follow from a text.
-package func shortHash(_ text: String, _ digits: Int) -> String {
-    String(String(stableHash(text) | 1 << 63, radix: 16).suffix(digits))
 }

@@ -3,6 +3,7 @@ import Linux
 import NIOCore
 import NIOPosix
 import Simulation
+import Topology
 import Wire
 
 /// Forwards DNS questions of machines to other servers, from this host, and caches the answers.
@@ -13,6 +14,7 @@ package final class NameForwarder: Sendable {
     /// Used only on the event loop.
     private struct State {
         var cache = AnswerCache()
+        var hostResolvers = HostResolvers()
         /// Waiting machines, by tenant and question.
         var waiting: [Tag: [AnswerCache.Key: [NameQuestion]]] = [:]
         /// Questions to other servers under way.
@@ -45,6 +47,10 @@ package final class NameForwarder: Sendable {
     package func ask(_ question: NameQuestion) {
         loop.execute { [self] in
             let now = monotonicNanoseconds() / 1_000_000_000
+            var question = question
+            if question.resolvers == NameService.hostResolvers {
+                question.resolvers = state.value.hostResolvers.servers(now: now)
+            }
             if now >= state.value.swept + 60 {
                 state.value.swept = now
                 state.value.cache.expire(now: now)

@@ -142,7 +142,7 @@ package final class NetlinkSocket: @unchecked Sendable {  // one thread at a tim
 
     /// Sends messages together, with one sequence number. Waits for the acknowledgement of the one at index `acknowledged`, or for
     /// the refusal of any.
-    func requestBatch(_ messages: [NetlinkMessage], acknowledged: Int, _ action: String) throws {
+    package func requestBatch(_ messages: [NetlinkMessage], acknowledged: Int, _ action: String) throws {
         sequence &+= 1
         var bytes: [UInt8] = []
         for (index, message) in messages.enumerated() {

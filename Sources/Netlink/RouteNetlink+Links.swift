@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 extension RouteNetlink {
     /// Properties of a link.
@@ -9,6 +10,8 @@ extension RouteNetlink {
         package var flags: UInt32
         /// MTU, bytes.
         package var mtu: UInt32
+        /// `nil` unless it is an Ethernet link.
+        package var mac: MACAddress?
         /// Text that a program stored with the link.
         package var alias = ""
         /// Kind of a virtual link, such as `veth` or `vlan`; empty for physical ones.
@@ -39,6 +42,7 @@ extension RouteNetlink {
         var isLowerElsewhere = false
         reader.forEachAttribute(from: 16) { type, value in
             switch type {
+            case 1 where value.count == 6: link.mac = MACAddress(bits: value.reduce(0) { $0 << 8 | UInt64($1) })
             case 3: link.name = value.text
             case 4: link.mtu = value.number() ?? 0
             case 5: link.lower = value.number() ?? 0  // IFLA_LINK

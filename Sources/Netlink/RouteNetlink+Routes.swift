@@ -11,6 +11,7 @@ extension RouteNetlink {
         package var origin: UInt8
         /// Indexes of the links of all next hops.
         package var links: [Int32]
+        package var metric: UInt32 = 0
 
         package init(family: AddressFamily, origin: UInt8, links: [Int32]) {
             self.family = family
@@ -40,11 +41,12 @@ extension RouteNetlink {
     }
 
     /// The route that the host uses for a destination; `nil` if it has none, or if the address is its own.
-    package func route(to destination: IPAddress) -> Egress? {
+    package func route(to destination: IPAddress, mark: UInt32 = 0) -> Egress? {
         // RTM_F_FIB_MATCH asks for the whole route, and not for one next hop of it.
         var request = routeRequest(
             family: destination.family == .ipv4 ? AF_INET : AF_INET6, length: destination.family.width, flags: 0x2000)
         request.attribute(1, bytes: destination.bytes)  // RTA_DST
+        if mark != 0 { request.attribute(16, mark) }  // RTA_MARK
         var found: Egress?
         try? socket.request(&request, "find the route to \(destination)") { found = Self.egress($0) }
         return found
@@ -72,6 +74,7 @@ extension RouteNetlink {
         var egress = Egress(family: family, origin: header.rtm_protocol, links: [])
         reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
             if type == 4, let index = value.number(Int32.self) { egress.links.append(index) }  // RTA_OIF
+            if type == 6 { egress.metric = value.number() ?? 0 }  // RTA_PRIORITY
             if type == 9 { egress.links += RouteMonitor.Hop.list(value, family).map(\.interface) }  // RTA_MULTIPATH
         }
         return egress

@@ -185,6 +185,12 @@ package struct RouteNetlink: Sendable {
         try socket.request(&message, "bring \(name) down")
     }
 
+    /// Sets or clears one of the `IFF_*` flags.
+    package func setFlag(_ flag: UInt32, _ isOn: Bool, of name: String) throws {
+        var message = linkMessage(16, index: try index(of: name), flags: isOn ? flag : 0, change: flag)
+        try socket.request(&message, "set a flag of \(name)")
+    }
+
     /// Makes a link a port of a bridge.
     package func setMaster(_ name: String, bridge: String) throws {
         var message = linkMessage(16, index: try index(of: name))
@@ -223,12 +229,15 @@ package struct RouteNetlink: Sendable {
     }
 
     /// Adds an address to a link. It can be used at once, because duplicate detection is off.
-    package func addAddress(_ address: InterfaceAddress, to name: String) throws {
+    ///
+    /// - Parameter isLinkScoped: whether the host never chooses it as its source on other links.
+    package func addAddress(_ address: InterfaceAddress, to name: String, isLinkScoped: Bool = false) throws {
         var message = NetlinkMessage(type: 20, flags: RouteNetlink.create | RouteNetlink.exclusive)
         message.append(
             ifaddrmsg(
                 ifa_family: address.address.family == .ipv4 ? UInt8(AF_INET) : UInt8(AF_INET6),
-                ifa_prefixlen: UInt8(address.length), ifa_flags: 0, ifa_scope: 0, ifa_index: UInt32(try index(of: name))
+                ifa_prefixlen: UInt8(address.length), ifa_flags: 0, ifa_scope: isLinkScoped ? 253 : 0,
+                ifa_index: UInt32(try index(of: name))
             ))
         message.attribute(2, bytes: address.address.bytes)  // IFA_LOCAL
         message.attribute(1, bytes: address.address.bytes)  // IFA_ADDRESS

@@ -61,10 +61,21 @@ private enum FilterProgram {
     private static let dropFrame: UInt32 = 2
     private static let passFrame = UInt32.max
 
+    private static func instruction(_ code: UInt16, _ value: UInt32, elseSkip: UInt8 = 0) -> [UInt8] {
+        withUnsafeBytes(of: (code, UInt8(0), elseSkip, value)) { Array($0) }
+    }
+
+    /// A program for a filter with actions: any result but 0 runs them.
+    static func matching(mark: UInt32) -> [UInt8] {
+        let loadMark = instruction(load, 0xffff_f000 + 20)  // SKF_AD_MARK
+        return loadMark + instruction(jumpIfEqual, mark, elseSkip: 1) + instruction(finish, .max)
+            + instruction(finish, 0)
+    }
+
     static func dropping(except vlans: Set<VLANTag>) -> [UInt8] {
         var bytes: [UInt8] = []
         func add(_ code: UInt16, _ value: UInt32 = 0, elseSkip: UInt8 = 0) {
-            withUnsafeBytes(of: (code, UInt8(0), elseSkip, value)) { bytes += $0 }
+            bytes += instruction(code, value, elseSkip: elseSkip)
         }
         if !vlans.isEmpty {
             add(load, hasTag)
@@ -108,6 +119,7 @@ package struct TrafficControl: Sendable {
         static let kind: UInt16 = 1
         static let options: UInt16 = 2
         static let statistics: UInt16 = 3
+        static let actions: UInt16 = 1
         static let programLength: UInt16 = 4
         static let program: UInt16 = 5
         static let programFlags: UInt16 = 8
@@ -122,6 +134,7 @@ package struct TrafficControl: Sendable {
     private static let create: UInt16 = 0x400
     private static let exclusive: UInt16 = 0x200
     private static let replace: UInt16 = 0x100
+    private static let allProtocols = UInt32(UInt16(3).bigEndian)  // ETH_P_ALL
     private static let headerBytes = MemoryLayout<tcmsg>.size
 
     private let socket: NetlinkSocket
@@ -193,6 +206,28 @@ package struct TrafficControl: Sendable {
         try socket.request(&request, "add a filter (module cls_\(filter.kind))")
     }
 
+    /// Has a card receive the frames with a mark that are sent by another interface (tc-mirred(8)).
+    package func redirect(mark: UInt32, sentBy index: Int32, into card: Int32) throws {
+        let program = FilterProgram.matching(mark: mark)
+        var request = message(
+            .newFilter, index, handle: 1, parent: TrafficFilter.Hook.egress.rawValue, info: 1 << 16 | Self.allProtocols,
+            flags: Self.create | Self.replace)
+        request.attribute(Attribute.kind, "bpf")
+        // struct tc_mirred, with TC_ACT_STOLEN and TCA_INGRESS_REDIR.
+        let parameters: [Int32] = [0, 0, 4, 0, 0, 3, card]
+        request.nest(Attribute.options) { options in
+            options.attribute(Attribute.programLength, UInt16(program.count / 8))
+            options.attribute(Attribute.program, bytes: program)
+            options.nest(Attribute.actions) { list in
+                list.nest(1) { action in
+                    action.attribute(Attribute.kind, "mirred")
+                    action.nest(Attribute.options) { $0.attribute(2, bytes: parameters.withUnsafeBytes { Array($0) }) }
+                }
+            }
+        }
+        try socket.request(&request, "add a filter (modules cls_bpf and act_mirred)")
+    }
+
     package func remove(_ filter: TrafficFilter, from index: Int32) throws {
         var request = message(.deleteFilter, index, filter)
         try socket.request(&request, "remove a filter")
@@ -202,7 +237,7 @@ package struct TrafficControl: Sendable {
         reader.payload.count >= headerBytes ? reader.payload.loadUnaligned(as: tcmsg.self) : nil
     }
 
-    /// `nil` for a filter of another program.
+    /// `nil` for a filter of another program, and for a redirection.
     private static func filter(_ reader: NetlinkReader, _ header: tcmsg, _ hook: TrafficFilter.Hook) -> TrafficFilter? {
         var kind = ""
         var options: [UInt16: UnsafeRawBufferPointer] = [:]
@@ -221,10 +256,9 @@ package struct TrafficControl: Sendable {
 
     private func message(_ type: Request, _ index: Int32, _ filter: TrafficFilter, flags: UInt16 = 0) -> NetlinkMessage
     {
-        let allProtocols = UInt32(UInt16(3).bigEndian)  // ETH_P_ALL
         var request = message(
             type, index, handle: filter.handle, parent: filter.hook.rawValue,
-            info: UInt32(filter.priority) << 16 | allProtocols, flags: flags)
+            info: UInt32(filter.priority) << 16 | Self.allProtocols, flags: flags)
         request.attribute(Attribute.kind, filter.kind)
         return request
     }

@@ -3,6 +3,7 @@ import API
 import Agent
 import Datapath
 import Endpoints
+import Linux
 import Machines
 import Store
 import Topology

@@ -41,7 +41,7 @@ final class Follower: NodeService {
     /// Applies the first topology, on the caller's thread.
     func start() {
         let topology = identityFile.topology(of: replica.state)
-        agent.apply(topology, beforePorts: takeOverPorts)
+        agent.apply(topology.withOutside(on: agent.host), beforePorts: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
 
@@ -56,7 +56,8 @@ final class Follower: NodeService {
             progress.withLock { !$0.waiters.isEmpty }
         } _: { [self] in
             let topology = identityFile.topology(of: replica.state)
-            agent.apply(topology.withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
+            agent.apply(
+                topology.withOutside(on: agent.host).withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision
                 let ready = progress.waiters.filter { $0.revision <= topology.revision }

@@ -214,7 +214,7 @@ final class MonitorService: NodeService {
             if ContinuousClock.now - surveyed >= Self.surveyInterval, !isIdle || context.alarms.isRaised(.pool) {
                 surveyed = .now
                 await worker.run { [context] in
-                    context.alarms.set(.pool, context.agent.poolAlarms(context.replica.state.topology))
+                    context.alarms.set(.pool, context.agent.poolAlarms(context.agent.topology))
                 }
             }
         }

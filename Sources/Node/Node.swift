@@ -4,6 +4,8 @@ import Agent
 import Datapath
 import Founding
 import Gateway
+import HostSide
+import HostStack
 import Names
 import Netlink
 import Runtimes
@@ -41,6 +43,8 @@ package struct NodeConfiguration: Sendable {
     var uplinkFiles: String { socket + ".uplinks" }
     /// Directory for the files of the host's routing daemon, if the data disk takes none.
     var spareUnderlayFiles: String { socket + ".underlay" }
+    /// Notes the host's settings that the node has turned on since the boot.
+    var switchesFile: String { socket + ".switches" }
 
     package init(directory: NodeDirectory, socket: String) {
         self.directory = directory
@@ -72,14 +76,14 @@ package final class Node: Sendable {
         let gateway = try GatewayService(context, flowState, vxlan, peers)
         let machines = MachineService(context, follower)
         let exporter = FlowExporter(context)
+        let host = try HostService(context)
         let reports = NodeReports(
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
-            exporter: exporter, threads: try ReportThreads())
+            exporter: exporter, host: host, threads: try ReportThreads())
         let segments = SegmentWatch(context, flowState)
-        let legs = try LegService(context)
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
-            context: context, follower: follower, legs: legs, boundary: boundary, flowState: flowState,
+            context: context, follower: follower, host: host, boundary: boundary, flowState: flowState,
             gateway: gateway, reports: reports, examiner: NodeExaminer(context))
         server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
@@ -87,7 +91,7 @@ package final class Node: Sendable {
             peers, try MonitorService(context, flowState, peers), MonitorPortService(context, flowState, peers),
             ServiceWatch(context, flowState, segments), segments, vxlan,
             PathWatch(context, flowState),
-            gateway, machines, ArrivalService(context), CollectorService(context), legs, exporter,
+            gateway, machines, ArrivalService(context), CollectorService(context), host, exporter,
             try Housekeeping(context, flowState, server), RemovalWatch(context),
             AddressService(context), AddressWatch(context),
         ]
@@ -113,16 +117,18 @@ package final class Node: Sendable {
         tasks.withLock { $0 = services.map { service in Task { await service.run() } } }
     }
 
-    /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, legs, and containers' interfaces.
+    /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, its links and rules, and containers' interfaces.
     /// All other interfaces are the host's again.
     package static func dismantle(_ directory: NodeDirectory, socket: String) throws {
         StandIn(of: directory) { print($0) }.hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
-        try LegService.remove()
+        let configuration = NodeConfiguration(directory: directory, socket: socket)
+        var reconciler = HostReconciler(prefixes: HostWishes.prefixes, file: configuration.switchesFile)
+        if let failure = try reconciler.apply(HostNetwork(), to: reconciler.survey()).failure { print(failure) }
         // The guards of the userspace engine, if it has left any.
-        try? NFTCommand.run(["delete table netdev selvage"])
-        for files in [directory.underlay, NodeConfiguration(directory: directory, socket: socket).spareUnderlayFiles] {
+        _ = try? HostTool().run(["nft", "delete table netdev selvage"])
+        for files in [directory.underlay, configuration.spareUnderlayFiles] {
             UnderlayDaemon.end(directory: files) { print($0) }
         }
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)

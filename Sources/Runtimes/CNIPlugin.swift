@@ -104,6 +104,10 @@ struct CNIPlugin {
         let arguments = Value(.object(pairs.map { .init(String($0[0]), .text($0[1])) }))
         let (runtime, conventions) = (configuration[at: "runtimeConfig"], configuration[at: "args", "cni"])
         options.set("name", .text(try variable("CNI_CONTAINERID").prefix(12)))
+        // podman lists aliases by network, the conventions of CNI don't.
+        let aliases = runtime[at: "aliases"]
+        options.identify(
+            container: try variable("CNI_CONTAINERID"), aliases: aliases.isObject ? aliases[at: network] : aliases)
         for key in ["NOMAD_GROUP_NAME", "K8S_POD_NAME"] { options.set("name", arguments[at: key]) }
         for source in [arguments, conventions, runtime] {
             for (key, theirs) in [("address", "ip"), ("address", "ips"), ("mac", "mac")] {

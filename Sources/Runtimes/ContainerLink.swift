@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import HostStack
 import Linux
 import Machines
 import Netlink
@@ -19,17 +20,20 @@ struct ContainerLink {
 
     /// Connects the container, or leaves nothing. Returns the settings, and the routes that it added.
     ///
-    /// - Parameter isRouted: whether the container gets default routes, unless an earlier network gave it some.
+    /// - Parameter isRouted: whether the container gets default routes.
     func add(in path: String, _ request: InterfaceRequest, isRouted: Bool) async throws -> (GuestSettings, [DHCPRoute])
     {
         let namespace = try NetworkNamespace.open(path)
         if try namespace.inside({ interfaceExists(interface) }) {
             throw MachineError(.inUse, interface, "exists in the container already", "choose another name")
         }
+        var request = request
+        let earlier = try namespace.inside { try RouteNetlink().defaultRoutes() }
+        request.hasDefaultRoute = isRouted && !earlier.contains { $0.family == .ipv4 && $0.metric == 0 }
         // The pair of an earlier start lives until the kernel has cleared that namespace.
         veth.remove()
         // The interface comes before the port, so that the port never looks left over.
-        try Veth.add(veth.name, peer: interface, in: namespace)
+        try RouteNetlink().addBoundVeth(veth.name, peer: interface, in: namespace)
         do {
             let settings = try await node.connect(veth.name, request)
             if settings.addresses.isEmpty {
@@ -53,13 +57,26 @@ struct ContainerLink {
         setSysctl("net/ipv4/conf/\(interface)/arp_notify", "1")
         for address in settings.addresses { try links.addAddress(address, to: interface) }
         for name in ["lo", interface] { try links.setUp(name) }
-        let defaults = isRouted ? settings.gateways.map { DHCPRoute(.all($0.family), via: $0) } : []
-        return try (settings.routes + defaults).filter { route in
+        let routes = try settings.routes.filter { route in
             do { try links.addRoute(to: route.destination, via: route.gateway) } catch let error as SystemError
                 where error.code == EEXIST
             { return false }
             return true
         }
+        return try routes + (isRouted ? settings.gateways : []).map { try addDefaultRoute(via: $0, settings, links) }
+    }
+
+    /// Each network has a default route, so that the container keeps one when it leaves another. Routes of other plugins that
+    /// have the usual metric come first, then networks with a way out, then the others, each in order of age.
+    private func addDefaultRoute(via gateway: IPAddress, _ settings: GuestSettings, _ links: RouteNetlink) throws
+        -> DHCPRoute
+    {
+        let first: UInt32 = (gateway.family == .ipv4 ? 0 : 1024) + (settings.hasWayOut ? 1 : 50)
+        let taken = Set(try links.defaultRoutes().filter { $0.family == gateway.family }.map(\.metric))
+        var metric = taken.filter((first..<first + 49).contains).max() ?? first
+        while taken.contains(metric) { metric += 1 }
+        try links.addRoute(to: .all(gateway.family), via: gateway, metric: metric)
+        return DHCPRoute(.all(gateway.family), via: gateway)
     }
 
     func remove() async throws {

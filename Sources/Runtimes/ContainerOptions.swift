@@ -2,6 +2,7 @@
 import Fields
 import Machines
 import Topology
+import Wire
 
 /// The settings of a container's port, gathered from its network's options, its labels and the runtime's own flags. Later ones win.
 struct ContainerOptions {
@@ -9,10 +10,12 @@ struct ContainerOptions {
     private var fields: Value = ["keep": "60"]
     private var port: String?
     private var hasOwnGroups = false
+    private var published: [PublishedPort] = []
+    private var publishes: Value = true
     private(set) var socket: String?
     var bridge: String { fields["bridge"]?.text ?? "" }
 
-    static let networkKeys = ["bridge", "security", "keep", "socket"]
+    static let networkKeys = ["bridge", "security", "keep", "socket", "publish"]
     private static let containerKeys = ["name", "port", "address", "mac", "security"]
 
     init(network: Value, owner: String) throws {
@@ -46,6 +49,7 @@ struct ContainerOptions {
         if words.isEmpty { return }
         switch key {
         case "socket": socket = value.text
+        case "publish": publishes = value
         case "port": port = value.text
         case "address": fields["addresses"] = .array(words.map { .text($0.prefix { $0 != "/" }) })
         case "security": fields[key] = .array(words.map { .text($0) })
@@ -53,15 +57,18 @@ struct ContainerOptions {
         }
     }
 
-    mutating func publish(_ transport: String, address: Value, port: Int?, target: Int?) throws {
-        guard let port, port != 0 else {
-            throw MachineError(.invalid, "a published port", "has no number on the host", "name both, as in -p 8080:80")
-        }
-        var item: Value = [
-            "protocol": .string(transport.lowercased()), "port": .integer(port), "target": .integer(target ?? 0),
-        ]
-        item["address"] = address.word.map(Value.string)
-        fields["published"] = .array((fields["published"]?.items ?? []) + [item])
+    mutating func identify(container: String, aliases: Value) {
+        fields["container"] = .string(shortHash(container, 15))
+        fields["aliases"] = .array(Self.aliases(in: aliases).map(Value.string))
+    }
+
+    /// Runtimes add aliases by themselves, so one that no port can have must not fail a start.
+    static func aliases(in list: Value) -> Set<String> {
+        Set(list.items.compactMap(\.text).filter { isValidName($0) }.prefix(16))
+    }
+
+    mutating func publish(_ transport: String, address: Value, port: Int?, target: Int?, count: Int = 1) throws {
+        published.append(try PublishedPort(transport, address: address, port: port, target: target, count: count))
     }
 
     /// - Parameters:
@@ -82,6 +89,10 @@ struct ContainerOptions {
 
     func request() throws -> InterfaceRequest {
         var request = try InterfaceRequest(checking: fields, as: "the network")
+        guard ["true", "false"].contains(publishes.words()) else {
+            throw MachineError(.invalid, "publish", "is \(publishes.words())", "use true or false")
+        }
+        if publishes.words() == "true" { request.published = published.joinedToRanges }
         guard let port else { return request }
         // Whoever may label a container must not reach other bridges by that.
         let name = port.hasPrefix(bridge + "/") ? String(port.dropFirst(bridge.count + 1)) : port
@@ -98,4 +109,22 @@ struct ContainerOptions {
 
 extension Value {
     var number: Int? { text.flatMap { Int($0) } }
+}
+
+extension PublishedPort {
+    /// Checks a runtime's mapping. There may be one for each of 65,535 ports.
+    init(_ transport: String, address: Value, port: Int?, target: Int?, count: Int = 1) throws {
+        guard let port, port != 0 else {
+            throw MachineError(.invalid, "a published port", "has no number on the host", "name both, as in -p 8080:80")
+        }
+        let own = address.word.flatMap { IPAddress($0) }
+        guard let known = Transport(rawValue: transport.lowercased()), let target, own != nil || address.word == nil,
+            min(port, target, count) > 0, max(port, target) <= 65_536 - count
+        else {
+            throw MachineError(
+                .invalid, "published \(transport) port \(port)", "isn't valid",
+                "use tcp, udp or sctp, an address of the host, and ports from 1 to 65535")
+        }
+        self.init(known, address: own, ports: PortRange(UInt16(port), UInt16(port + count - 1)), target: UInt16(target))
+    }
 }

@@ -2,18 +2,21 @@
 import API
 import Endpoints
 import Fields
+import HostStack
 import Linux
 import Machines
+import Netlink
 import Store
+import Synchronization
 import Topology
 import Wire
 
 /// Docker's remote network and IPAM drivers. All their state is in ports, and in the ids of pools, which Docker keeps.
 ///
 /// A container's start takes three calls. `RequestAddress` makes a port, known by its MAC. `CreateEndpoint` binds it to a veth pair.
-/// `Join` gives it the container's name.
+/// `Join` gives it the container's name. For published ports see `DockerDriver+Ports.swift`.
 package struct DockerDriver: Sendable {
-    private let node: any NodeInterface
+    let node: any NodeInterface
     private static let owner = "docker"
     private static let addressSpace: Value = "selvage"
 
@@ -51,10 +54,13 @@ package struct DockerDriver: Sendable {
         case "NetworkDriver.CreateEndpoint": try await createEndpoint(veth, body)
         case "NetworkDriver.Join": return try await join(veth, body)
         case "NetworkDriver.EndpointOperInfo": return ["Value": [:]]
-        case "NetworkDriver.DeleteEndpoint": await node.hostThread.run { veth.remove() }
+        case "NetworkDriver.ProgramExternalConnectivity": try await publishByDefaultRoute(veth, body)
+        case "NetworkDriver.RevokeExternalConnectivity": try await unpublish(veth)
+        case "NetworkDriver.DeleteEndpoint":
+            Self.unpublished.withLock { $0[veth.name] = nil }
+            await node.hostThread.run { veth.remove() }
         case "IpamDriver.ReleasePool", "NetworkDriver.DeleteNetwork", "NetworkDriver.Leave",
-            "NetworkDriver.DiscoverNew", "NetworkDriver.DiscoverDelete",
-            "NetworkDriver.ProgramExternalConnectivity", "NetworkDriver.RevokeExternalConnectivity":
+            "NetworkDriver.DiscoverNew", "NetworkDriver.DiscoverDelete":
             break
         default: return nil
         }
@@ -63,9 +69,10 @@ package struct DockerDriver: Sendable {
 
     private static let usage = MachineError(
         .invalid, "the network", "gets its addresses and options from Selvage's IPAM driver",
-        "use --ipam-driver selvage --ipam-opt bridge=TENANT/BRIDGE")
+        "use --ipam-driver selvage --ipam-opt bridge=TENANT/BRIDGE with docker network create, and external: true in Compose"
+    )
 
-    private func place(_ veth: Veth) -> HostInterface { HostInterface(host: node.name, interface: veth.name) }
+    func place(_ veth: Veth) -> HostInterface { HostInterface(host: node.name, interface: veth.name) }
     private func ownPorts(_ topology: Topology) -> [Port] {
         topology.ports(on: node.name).filter { $0.owner == Self.owner }
     }
@@ -75,6 +82,9 @@ package struct DockerDriver: Sendable {
     private func requestPool(_ body: Value) async throws -> Value {
         guard let name = body[at: "Options", "bridge"].word else { throw Self.usage }
         _ = try ContainerOptions(network: body[at: "Options"], owner: Self.owner).request()
+        if let key = ["socket", "publish"].first(where: { body[at: "Options"][$0] != nil }) {
+            throw MachineError(.invalid, key, "has no effect with Docker", "leave it out")
+        }
         if body[at: "SubPool"].word != nil {
             throw MachineError(.invalid, "--ip-range", "isn't supported", "set assign on the bridge")
         }
@@ -88,10 +98,27 @@ package struct DockerDriver: Sendable {
         else {
             throw MachineError(
                 .invalid, name, "has no subnet \(wanted?.description ?? "of \(family)")",
-                "selvage get bridges lists them")
+                wanted == nil && family == .ipv4
+                    ? "give it one: Docker needs it, unless it has --ipv4=false" : "selvage get bridges lists them")
         }
+        if wanted == nil { try Self.countOffer(network) }
         let id: Value = ["options": body[at: "Options"], "subnet": .text(network)]
         return ["PoolID": .string(String(decoding: id.json, as: UTF8.self)), "Pool": .text(network)]
+    }
+
+    /// The number of offers of each pool since Docker last took it.
+    private static let offers = Mutex<[Prefix: Int]>([:])
+    private static let mostOffers = 16
+
+    /// Docker up to 26 asks again for as long as a pool overlaps a route or a name server of the host.
+    private static func countOffer(_ network: Prefix) throws {
+        try offers.withLock { offers in
+            offers[network, default: 0] += 1
+            guard offers[network, default: 0] > mostOffers else { return }
+            offers[network] = nil
+            throw MachineError(
+                .invalid, network, "is refused by Docker, as the host has a route there", "add --subnet \(network)")
+        }
     }
 
     private func pool(_ body: Value) throws -> (request: InterfaceRequest, network: Prefix) {
@@ -104,6 +131,7 @@ package struct DockerDriver: Sendable {
 
     private func requestAddress(_ body: Value) async throws -> InterfaceAddress {
         let (request, network) = try pool(body)
+        Self.offers.withLock { $0[network] = nil }
         let wanted = IPAddress(body[at: "Address"].words())
         return try await node.edit(for: nil) { edit in
             let bridge = try edit.base.bridge(named: request.bridge ?? "")
@@ -167,20 +195,13 @@ package struct DockerDriver: Sendable {
             }
             guard var port = reserved ?? edit.base.port(at: place(veth)) else { throw Self.lostPort }
             port.attachment = .exterior(host: node.name, interface: veth.name)
-            var options = try Self.options(of: port, labels: body[at: "Options"])
-            for item in body[at: "Options", "com.docker.network.portmap"].items {
-                let transport = IPProtocol.name(of: UInt8(clamping: item[at: "Proto"].number ?? 0))
-                try options.publish(
-                    transport, address: item[at: "HostIP"], port: item[at: "HostPort"].number,
-                    target: item[at: "Port"].number)
-            }
-            let request = try options.request()
-            try edit.publish(request.published, by: &port, isPresent: node.isPresent)
-            update(port, veth, request, &edit)
+            update(port, veth, try Self.options(of: port, labels: body[at: "Options"]).request(), &edit)
         }
+        let mappings = try Mapping.all(in: body)
+        Self.unpublished.withLock { $0[veth.name] = mappings }
     }
 
-    private static let lostPort = MachineError(.notFound, "the container", "has lost its port", "start it again")
+    static let lostPort = MachineError(.notFound, "the container", "has lost its port", "start it again")
 
     private static func options(of port: Port, labels: Value) throws -> ContainerOptions {
         var options = try ContainerOptions(network: ["bridge": .text(port.path.device)], owner: owner)
@@ -206,18 +227,38 @@ package struct DockerDriver: Sendable {
         edit.put(port)
     }
 
-    /// Names a port after its container. Docker never tells drivers that name, so its own API is asked.
-    private func name(_ veth: Veth, _ body: Value, seconds: Int64) async throws {
-        let docker = APIClient(.socket("/run/docker.sock"), timeoutSeconds: seconds)
-        let network = try Value(
-            json: await docker.call("GET", "/networks/\(percentEncoded(body[at: "NetworkID"].words()))").body)
+    /// Asks Docker's own API: it tells drivers neither the name of a container nor its aliases.
+    private static func ask(_ path: String, seconds: Int64) async throws -> Value {
+        try Value(json: await APIClient(.socket("/run/docker.sock"), timeoutSeconds: seconds).call("GET", path).body)
+    }
+
+    /// Names a port after its container, unless it has a name. Returns the container's name.
+    private func name(_ veth: Veth, _ body: Value, seconds: Int64) async throws -> String? {
+        let network = try await Self.ask("/networks/\(percentEncoded(body[at: "NetworkID"].words()))", seconds: seconds)
+        let container = network[at: "Containers"].members.first { $0.value[at: "EndpointID"] == body[at: "EndpointID"] }
         var request = InterfaceRequest.blank
-        request.name =
-            network[at: "Containers"].members.first { $0.value[at: "EndpointID"] == body[at: "EndpointID"] }?.value[
-                at: "Name"
-            ].word
+        request.name = container?.value[at: "Name"].word
         try await node.edit(for: nil) { edit in
-            if let port = edit.base.port(at: place(veth)) { update(port, veth, request, &edit) }
+            guard let port = edit.base.port(at: place(veth)), port.path.name.hasPrefix("port-") else { return }
+            update(port, veth, request, &edit)
+        }
+        return request.name
+    }
+
+    /// Docker answers about a container only when its start is over.
+    private func addAliases(_ veth: Veth, _ body: Value, container: String) async throws {
+        let settings = try await Self.ask("/containers/\(percentEncoded(container))/json", seconds: 300)
+        let own = settings[at: "NetworkSettings", "Networks"].members.first {
+            $0.value[at: "EndpointID"] == body[at: "EndpointID"]
+        }
+        var request = InterfaceRequest.blank
+        request.aliases = ContainerOptions.aliases(in: own?.value[at: "Aliases"] ?? [])
+        let aliases = request.fitted(toFormat: node.replica.state.format).aliases
+        if aliases.isEmpty { return }
+        try await node.edit(for: nil) { edit in
+            guard var port = edit.base.port(at: place(veth)) else { return }
+            port.aliases = aliases.subtracting([port.path.name])
+            edit.put(port)
         }
     }
 
@@ -228,11 +269,18 @@ package struct DockerDriver: Sendable {
         try await node.hostThread.run {
             veth.remove()
             veth.expect()
-            try Veth.add(veth.name, peer: veth.spare, mtu: mtu, mac: known.mac)
+            try RouteNetlink().addBoundVeth(veth.name, peer: veth.spare, mtu: mtu, mac: known.mac)
         }
-        if known.path.name.hasPrefix("port-"), (try? await name(veth, body, seconds: 2)) == nil {
-            // Docker answers nothing until it has restarted its containers.
-            Task { try? await name(veth, body, seconds: 300) }
+        let container = try? await name(veth, body, seconds: 2)
+        try await noteContainer(veth, body)
+        Task {
+            do {
+                // Docker answers nothing until it has restarted its containers.
+                let container = container == nil ? try await name(veth, body, seconds: 300) : container
+                if let container { try await addAliases(veth, body, container: container) }
+            } catch  where (error as? APIRefusal)?.status != 404 {
+                DroppedErrors.note("a container of Docker lacks its names", error)
+            } catch {}
         }
         let settings = try await node.settle(node.replica.state.topology.port(at: place(veth)) ?? known)
         // Without a gateway, Docker would add an interface to its own bridge, past all filters.

@@ -31,10 +31,28 @@ enum NetavarkPlugin {
         let options = try options(network)
         _ = try options.request()
         let subnets = try await LocalNode(socket: options.socket).bridge(options.bridge)[at: "subnets"].items
+        try refuseIgnored(network, subnets: subnets.map { $0.words() })
         return network.merging([
             "subnets": .array(subnets.map { ["subnet": $0] }), "ipam_options": ["driver": "none"], "dns_enabled": false,
             "ipv6_enabled": .boolean(subnets.contains { $0.words().contains(":") }),
         ])
+    }
+
+    private static func refuseIgnored(_ network: Value, subnets: [String]) throws {
+        let given = network[at: "subnets"].items
+        let options: [(name: String, isGiven: Bool, remedy: String)] = [
+            (
+                "--subnet", given.contains { !subnets.contains($0[at: "subnet"].words()) },
+                "the bridge has \(subnets.joined(separator: ", "))"
+            ),
+            ("--ip-range", given.contains { !$0[at: "lease_range"].members.isEmpty }, "set assign on the bridge"),
+            ("--gateway", given.contains { $0[at: "gateway"].word != nil }, "link a router to the bridge"),
+            ("--route", !network[at: "routes"].items.isEmpty, "set routes in the bridge's dhcp"),
+            ("--dns", !network[at: "network_dns_servers"].items.isEmpty, "set forward in the bridge's dns"),
+            ("--ipam-driver", network[at: "ipam_options", "driver"].word == "dhcp", "the cluster assigns addresses"),
+        ]
+        guard let option = options.first(where: \.isGiven) else { return }
+        throw MachineError(.invalid, option.name, "would have no effect", "leave it out: \(option.remedy)")
     }
 
     private static func link(_ input: Value) -> ContainerLink {
@@ -48,17 +66,15 @@ enum NetavarkPlugin {
         var options = try options(input[at: "network"])
         let (own, link) = (input[at: "network_options"], link(input))
         options.set("name", input[at: "container_name"])
+        options.identify(container: input[at: "container_id"].words(), aliases: own[at: "aliases"])
         options.set("address", own[at: "static_ips"])
         options.set("mac", own[at: "static_mac"])
         try options.add(labels: own[at: "options"])
         for item in input[at: "port_mappings"].items {
             for transport in item[at: "protocol"].words().split(separator: ",") {
-                for step in 0..<Int(UInt16(clamping: max(item[at: "range"].number ?? 1, 1))) {
-                    try options.publish(
-                        String(transport), address: item[at: "host_ip"],
-                        port: item[at: "host_port"].number.map { $0 &+ step },
-                        target: item[at: "container_port"].number.map { $0 &+ step })
-                }
+                try options.publish(
+                    String(transport), address: item[at: "host_ip"], port: item[at: "host_port"].number,
+                    target: item[at: "container_port"].number, count: max(item[at: "range"].number ?? 1, 1))
             }
         }
         let (settings, _) = try await link.add(

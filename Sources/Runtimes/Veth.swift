@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
-import Machines
 import Netlink
 import Synchronization
+import Topology
 import Wire
 
 /// The veth pair of a container. Its names follow from the runtime's ids, so that every call finds it without a record.
@@ -37,20 +37,6 @@ package struct Veth: Sendable {
             $0 = $0.filter { $0.value > .now }
             $0[name] = .now + .seconds(60)
         }
-    }
-
-    /// Makes a pair whose first end has no part in the host's own network.
-    package static func add(
-        _ name: String, peer: String, in namespace: NetworkNamespace? = nil, mtu: Int = 1500, mac: MACAddress? = nil
-    ) throws {
-        let namespace = try namespace ?? .open("/proc/thread-self/ns/net")
-        try withExtendedLifetime(namespace) {
-            try RouteNetlink().addVeth(
-                name, mtu: mtu, peer: peer, peerNamespace: namespace.descriptor.number, peerMAC: mac)
-        }
-        setSysctl("net/ipv6/conf/\(name)/disable_ipv6", "1")
-        // On an interface without addresses this drops all IPv4, also after its port was deleted.
-        setSysctl("net/ipv4/conf/\(name)/rp_filter", "1")
     }
 
     /// Removes the pair, if it exists.

@@ -267,6 +267,7 @@ extension Simulator {
                 return mac
             }
         }
+        if port.isOutside { return Transit.hostMAC }
         depend(on: .neighbor(address, port: port.tag))
         switch state.neighbor(address, port: port.tag) {
         case .at(let mac):

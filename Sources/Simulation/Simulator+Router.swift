@@ -62,7 +62,8 @@ extension Simulator {
         if key.words[11] >> 48 == 0xa9fe || destination.high >> 48 == 0xa9fe {
             verdict.mask.includeSource(prefix: 16)
             verdict.mask.includeDestination(prefix: 16)
-            return drop(.linkLocal, at: index)
+            let isFromLink = key.words[11] >> 48 == 0xa9fe && !port.isOutside
+            if isFromLink || !router.reachesLinkLocal { return drop(.linkLocal, at: index) }
         }
         // The check for 169.254/16 above has read 16 bits of addresses that begin with 169.
         if first == 169 { verdict.mask.includeSource(prefix: 16) }
@@ -293,7 +294,8 @@ extension Simulator {
                 learned?.match = routes.lookup(destination, shorterThan: match.length)
             } else {
                 if staticLength < 0 { return nil }
-                let chosen = choose(fabric.routing.indices(of: staticMatch), destination.family.width)
+                let chosen = choose(
+                    fabric.routing.indices(of: staticMatch), destination.family.width, isNear: router.prefersNear)
                 if chosen >= 0 { return (fabric.routing.routes[chosen], staticLength) }
                 staticMatch = fabric.routing.lookup(destination, root: root, shorterThan: staticLength)
             }
@@ -303,7 +305,7 @@ extension Simulator {
     /// Chooses among the sorted routes of one prefix: the longest source prefix that matches, then the lowest weight, then by
     /// hash. -1: no route is usable.
     @inline(__always)
-    private mutating func choose(_ range: Range<Int>, _ width: Int) -> Int {
+    private mutating func choose(_ range: Range<Int>, _ width: Int, isNear: Bool) -> Int {
         var first = -1
         var count = 0
         for index in range {
@@ -323,7 +325,7 @@ extension Simulator {
             first = index
             count = 1
         }
-        return count <= 1 ? first : share(first, range)
+        return count <= 1 ? first : share(first, range, isNear: isNear)
     }
 
     /// Whether packets sent by a route are likely to arrive. A route by a port of another host is skipped while that host doesn't
@@ -348,7 +350,9 @@ extension Simulator {
 
     /// Shares flows among routes of equal cost by rendezvous hashing: each flow takes the route with the highest rank. Adding or
     /// removing a route moves only the flows that have to move, and all hosts choose alike.
-    private mutating func share(_ first: Int, _ range: Range<Int>) -> Int {
+    ///
+    /// - Parameter isNear: whether routes by ports of this host rank above all others.
+    private mutating func share(_ first: Int, _ range: Range<Int>, isNear: Bool) -> Int {
         if let sharingRouter, let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
             isAlive(fabric.routing.routes[noted])
         {
@@ -362,13 +366,26 @@ extension Simulator {
             let route = fabric.routing.routes[index]
             if route.sourceLength != best.sourceLength || route.weight != best.weight { break }
             guard route.source == best.source, isAlive(route) else { continue }
-            let score = self.rank(of: index, hash)
+            var score = self.rank(of: index, hash)
+            if isNear { score = score >> 1 | (leavesHere(route) ? 1 << 63 : 0) }
             if score > rank {
                 rank = score
                 winner = index
             }
         }
         return winner
+    }
+
+    /// Whether a route's port, or the declared port of its gateway, is on this host.
+    private mutating func leavesHere(_ route: RouteRecord) -> Bool {
+        guard route.port >= 0 else { return false }
+        let port = portRecords[Int(route.port)]
+        guard port.attachment == .peer, case let link = portRecords[Int(port.peer)], !link.isRouter else {
+            return port.attachment == .local
+        }
+        depend(on: bridgeRecords[Int(link.device)].stationsTag)
+        let gateway = fabric.neighbor(bridge: link.device, vlan: link.vlan, address: route.gateway)
+        return gateway.map { portRecords[Int($0.owner)].attachment == .local } ?? false
     }
 
     /// The rank of a route for a flow, a hash of both.

@@ -44,7 +44,7 @@ package struct Verdict: Sendable {
     /// A DNS query to forward to other name servers.
     package internal(set) var question: NameQuestion?
     /// Set when the packet belongs to a TCP connection with a bridge's name server.
-    package internal(set) var nameSegment: NameSegment?
+    package internal(set) var bridgeSegment: BridgeSegment?
     /// The reason for the drop, if the packet goes nowhere.
     package internal(set) var drop: DropReason?
     /// The neighbor whose MAC is missing. The packet has to wait for it, and is then simulated again.
@@ -130,7 +130,7 @@ package struct Verdict: Sendable {
         missed.clear()
         edit = nil
         if case .some = question { question = nil }
-        if case .some = nameSegment { nameSegment = nil }
+        if case .some = bridgeSegment { bridgeSegment = nil }
         rules.clear()
         logs.clear()
         packets.clear()

@@ -30,6 +30,9 @@ package struct Alarm: Hashable, Sendable {
         case host
         case datapath
         case legs
+        case outside
+        case published
+        case firewall
         case collector
         case translatedSources = "translated-sources"
         // Packets.
@@ -51,7 +54,7 @@ package struct Alarm: Hashable, Sendable {
         /// and what is a tenant's matter.
         package var isClusterAlarm: Bool {
             switch self {
-            case .leader, .reserve, .tunnels, .withdrawn, .segment, .pool: false
+            case .leader, .reserve, .tunnels, .withdrawn, .segment, .pool, .published: false
             default: true
             }
         }

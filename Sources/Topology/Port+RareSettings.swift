@@ -17,6 +17,10 @@ final class RareSettings: Sendable, Equatable {
         var next: HostInterface?
         var keep: UInt32?
         var published: [PublishedPort] = []
+        var container: String?
+        var aliases: Set<String> = []
+        var card: String?
+        var metadata = Metadata()
     }
     let fields: Fields
 
@@ -97,11 +101,32 @@ extension Port {
         get { rare?.fields.published ?? [] }
         set { change { $0.published = newValue } }
     }
+    /// An id that the ports of one container share.
+    package var container: String? {
+        get { rare?.fields.container }
+        set { change { $0.container = newValue } }
+    }
+    /// Further DNS names of the machine. Several ports may have the same.
+    package var aliases: Set<String> {
+        get { rare?.fields.aliases ?? [] }
+        set { change { $0.aliases = newValue } }
+    }
+    /// The host's interface that the port shares with the host.
+    package var card: String? {
+        get { rare?.fields.card }
+        set { change { $0.card = newValue } }
+    }
+    /// See ``Topology/metadata(of:)``.
+    package var metadata: Metadata {
+        get { rare?.fields.metadata ?? Metadata() }
+        set { change { $0.metadata = newValue } }
+    }
 
     /// Takes over the settings that belong to a binding, if the port stays bound to the same interface.
     package mutating func keepBindingSettings(of old: Port) {
         if old.rare != nil, attachment == old.attachment {
             (next, keep, published) = (old.next, old.keep, old.published)
+            container = old.container
         }
     }
 

@@ -23,6 +23,8 @@ package struct PortTable: Sendable, Equatable {
     package private(set) var vxlans: Set<PortPath> = []
     /// Bound ports with a ``Port/next`` interface.
     package private(set) var moving: Set<PortPath> = []
+    /// Bytes of the ports' metadata, by tenant.
+    private(set) var metadataBytes: [String: Int] = [:]
     package private(set) var count = 0
 
     /// A MAC or an address in one VLAN of one bridge.
@@ -77,6 +79,11 @@ package struct PortTable: Sendable, Equatable {
             } else {
                 devices[path.device]?[Name(path.name)] = nil
                 if devices[path.device]?.isEmpty == true { devices[path.device] = nil }
+            }
+            if old?.rare != nil || newValue?.rare != nil {
+                let tenant = path.device.tenant
+                let bytes = (metadataBytes[tenant] ?? 0) + (newValue?.metadata.bytes ?? 0) - (old?.metadata.bytes ?? 0)
+                metadataBytes[tenant] = bytes == 0 ? nil : bytes
             }
             if old?.isLinked != newValue?.isLinked { link(path, newValue?.isLinked == true) }
             if old?.services != newValue?.services || old?.vlan != newValue?.vlan {

@@ -17,11 +17,12 @@ package enum TunnelKeys {
     /// The key of tunnel liveness probes.
     package static let probe: UInt32 = 0x00_0001
 
-    /// Gives each port and bridge of `topology` that has none a key.
+    /// Gives each port, bridge and way out of `topology` that has none a key.
     package static func assign(_ topology: inout Topology) {
         var taken: Set<UInt32> = []
         for port in topology.ports.values where port.tunnelKey != 0 { taken.insert(port.tunnelKey) }
         for bridge in topology.bridges.values where bridge.floodKey != 0 { taken.insert(bridge.floodKey) }
+        taken.formUnion(topology.outsideRouters.map(\.outsideKey))
         func key(_ name: String) -> UInt32 {
             let span = UInt64(last - first + 1)
             var candidate = first + UInt32(stableHash(name) % span)
@@ -35,6 +36,9 @@ package enum TunnelKeys {
         }
         for path in topology.bridges.keys.sorted() where topology.bridges[path]?.floodKey == 0 {
             topology.bridges[path]?.floodKey = key("flood \(path)")
+        }
+        for router in topology.outsideRouters where router.outsideKey == 0 {
+            topology.routers[router.path]?.outsideKey = key("outside \(router.path)")
         }
     }
 }

@@ -213,6 +213,7 @@ extension Topology {
         if !port.services.isEmpty { checkServices(of: port, &found) }
         if port.uplink != nil { checkUplink(of: port, &found) }
         if port.segment != nil { checkSegment(of: port, &found) }
+        if port.card != nil { checkSharedCards(beside: port, &found) }
         if port.vxlan != nil { checkVXLAN(of: port, &found) }
         if !port.dhcpRelay.isEmpty { checkDHCPRelay(of: port, &found) }
         if port.addresses.count > Topology.addressesPerPort {

@@ -79,7 +79,7 @@ import Wire
 
     @Test func `where there are too many connections, one that nobody uses ends`() throws {
         let scene = Scene(try draw(Self.drawing))
-        let count = UInt16(AgentLimits.nameConnectionsPerPort)
+        let count = UInt16(AgentLimits.bridgeConnectionsPerPort)
         for port in 0..<count {
             #expect(send(TCPSegment(sequence: 1, flags: TCPFlags.syn), scene, port: 4000 + port).count == 1)
         }

@@ -67,10 +67,8 @@ def hanging_nft(c, pool):
     c.flag("fail", True)
     refused("a failure of nft comes with its words", "no such chain type", 1, lambda: c.ask("n1", "attach", "t/last"))
     c.flag("fail", False)
-    os.unlink(f"{c.data('n1')}/legs.nft")
-    os.mkdir(f"{c.data('n1')}/legs.nft")
-    interface = c.ask("n1", "attach", "t/last").split()[0]
-    check("rules are installed also if their file can't be written", interface in c.places["n1"].run("nft", "list", "ruleset"))
+    links = c.places["n1"].run("ip", "-brief", "link", "show", "up")
+    check("the other attachments stay", all(f"\nb{number}-" in links for number in range(CALLERS)) and "last-" not in links)
 
 
 def slow_questions(c, pool):

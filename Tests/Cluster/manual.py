@@ -15,8 +15,12 @@ def play(name):
     """Runs each line with a prompt on its server, and blocks without prompts on all. Other lines are output."""
     token = ""
     for language, text in blocks(page(name)):
+        # These need Docker: see Tests/Integrations/firstday.py.
+        if language in ("sh", "text"):
+            continue
         if language:
-            servers["n1"].run("cat >" + {"yaml": "network.yaml", "ini": "/etc/selvage/node.env"}[language], text)
+            for server in servers.values():
+                server.run("cat >" + {"yaml": "network.yaml", "ini": "/etc/selvage/node.env"}[language], text)
             continue
         lines = re.findall(r"^(\w*)\$ (.*)", text, re.MULTILINE)
         if not lines:

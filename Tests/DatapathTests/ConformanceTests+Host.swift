@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Synchronization

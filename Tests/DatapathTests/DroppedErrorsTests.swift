@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Testing
 
-@testable import Datapath
+@testable import Linux
 
 struct DroppedErrorsTests {
     @Test func `all errors are counted, and a flood of one kind hides no other`() {

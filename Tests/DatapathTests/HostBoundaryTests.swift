@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import HostStack
 import Netlink
 import Testing
 import Wire
@@ -101,13 +102,13 @@ struct HostBoundaryTests {
 
     @Test func `filters change in an order that drops no host's packet and opens no interface`() {
         let (old, new) = (IPv4Address(bits: 1), IPv4Address(bits: 2))
-        let tunnel = HostNetwork.Rule.tunnel(sources: [old]).filters
-        #expect(HostNetwork.steps(from: [], to: tunnel).add == [.accept(source: old), .dropOtherSources])
-        #expect(HostNetwork.steps(from: Set(tunnel), to: []).remove == [.dropOtherSources, .accept(source: old)])
-        let moved = HostNetwork.steps(from: Set(tunnel), to: HostNetwork.Rule.tunnel(sources: [new]).filters)
+        let tunnel = InterfaceFilters.Rule.tunnel(sources: [old]).filters
+        #expect(InterfaceFilters.steps(from: [], to: tunnel).add == [.accept(source: old), .dropOtherSources])
+        #expect(InterfaceFilters.steps(from: Set(tunnel), to: []).remove == [.dropOtherSources, .accept(source: old)])
+        let moved = InterfaceFilters.steps(from: Set(tunnel), to: InterfaceFilters.Rule.tunnel(sources: [new]).filters)
         #expect(moved.add == [.accept(source: new)] && moved.remove == [.accept(source: old)])
-        let withVLAN = HostNetwork.Rule.closed(except: [VLANTag(id: 10)]).filters
-        let replaced = HostNetwork.steps(from: Set(HostNetwork.Rule.closed(except: []).filters), to: withVLAN)
+        let withVLAN = InterfaceFilters.Rule.closed(except: [VLANTag(id: 10)]).filters
+        let replaced = InterfaceFilters.steps(from: Set(InterfaceFilters.Rule.closed(except: []).filters), to: withVLAN)
         #expect(replaced.add == withVLAN && replaced.remove == [])
     }
 

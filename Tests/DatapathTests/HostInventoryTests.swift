@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import HostStack
 import Netlink
 import Testing
 
@@ -39,7 +40,7 @@ struct HostInventoryTests {
             let found = HostInventory.Findings(attached: both, chains: chains)
             #expect(!machines.isIntact(found))
             var expected = HostInventory.Repairs()
-            (expected.closing, expected.opened) = (["tap0": []], ["tap0"])
+            (expected.chains.closing, expected.chains.opened) = (["tap0": []], ["tap0"])
             #expect(machines.repairs(found, links) == expected)
         }
     }
@@ -49,7 +50,7 @@ struct HostInventoryTests {
         for others in [[], [link("tap0", 9)]] {
             let repairs = machines.repairs(found, LinkStack([link("tap1", 6)] + others))
             #expect(repairs.lost == [PortNumber(1)])
-            #expect(repairs.opened == [] && repairs.taken == [] && repairs.closing == [:])
+            #expect(repairs.chains.opened == [] && repairs.taken == [] && repairs.chains.closing == [:])
         }
     }
 
@@ -63,10 +64,10 @@ struct HostInventoryTests {
         let found = HostInventory.Findings(
             attached: [PortNumber(2)], chains: ["tap0": Chain(), "tap1": Chain(), "eth9": Chain()])
         #expect(!machines.isIntact(found))
-        #expect(machines.repairs(found, LinkStack([link("tap1", 6)])).unwanted == ["eth9"])
+        #expect(machines.repairs(found, LinkStack([link("tap1", 6)])).chains.unwanted == ["eth9"])
         // The kernel's engine needs none at all.
         let kernel = HostInventory([PortNumber(1): .init("tap0", index: 5)])
-        #expect(kernel.repairs(found, links).unwanted == ["eth9", "tap0", "tap1"])
+        #expect(kernel.repairs(found, links).chains.unwanted == ["eth9", "tap0", "tap1"])
     }
 
     @Test func `chains that can't be read are left alone`() {
@@ -80,14 +81,14 @@ struct HostInventoryTests {
         let found = HostInventory.Findings(attached: both, chains: [:])
         #expect(!failed.isIntact(found))
         let repairs = failed.repairs(found, links)
-        #expect(repairs.closing == ["tap0": []] && repairs.opened == [])
+        #expect(repairs.chains.closing == ["tap0": []] && repairs.chains.opened == [])
     }
 
     @Test func `VLANs of the host's own pass, also those that come later`() {
         let found = HostInventory.Findings(attached: both, chains: ["tap0": Chain(), "tap1": Chain()])
         let links = LinkStack([link("tap0", 5), link("tap1", 6), vlan("tap0.10", 7, on: 5, 10)])
         let repairs = machines.repairs(found, links)
-        #expect(repairs.closing == ["tap0": [VLANTag(id: 10)]] && repairs.opened == [])
+        #expect(repairs.chains.closing == ["tap0": [VLANTag(id: 10)]] && repairs.chains.opened == [])
     }
 
     @Test func `what another program took from the kernel's datapath is told from what went by itself`() {

@@ -35,6 +35,7 @@ enum Neighborhood {
                   - { bridge: provider/outside, address: [203.0.113.12/24, "2001:db8::12/64"], mac: "02:00:00:00:00:12" }
                 routes: [{ to: default, via: 203.0.113.1 }]
                 floating: { 203.0.113.22: 10.0.1.11, 203.0.113.34: 10.0.1.12 }
+              veiled-way: { outside: hosts, publish: [{ port: 443, to: veiled-web/veiled-vm }] }
           acme:
             chains: { web: [{ id: all, action: accept }] }
             portGroups: [all]
@@ -71,6 +72,7 @@ enum Neighborhood {
                 floating: { 203.0.113.21: 10.0.1.11 }
                 vips: [{ address: 10.0.1.80, port: 80, pool: www }]
                 nat: [{ source: 10.0.2.0/24, outPort: gw/provider-outside, action: masquerade }]
+              way: { outside: hosts, reach: [192.0.2.1], publish: [{ port: 80, to: web/vm1 }] }
         """
 
     /// Addresses on the shared bridge that the operator gave to acme.

@@ -132,6 +132,12 @@ private struct Oracle {
             if let binding = object?.as(Port.self)?.binding, binding != scene[key]?.as(Port.self)?.binding {
                 return "\(key) has another interface"
             }
+            if let router = object?.as(Router.self), router.outside != .none {
+                guard let given = scene[key]?.as(Router.self), given.outside == router.outside,
+                    router.reach.allSatisfy(given.reach.contains),
+                    router.publications.allSatisfy(given.publications.contains)
+                else { return "\(key) has more of the hosts than the operator gave it" }
+            }
             if let target = scene[key]?.as(Mirror.self)?.target, target.port?.device.tenant != "acme",
                 object?.as(Mirror.self)?.target != target
             {

@@ -72,6 +72,14 @@ import Topology
         ("routers/acme/gw", #"{"nat": [{"action": "snat 8.8.8.8"}]}"#, false),
         ("routers/acme/gw", #"{"nat": [{"match": {"outPort": "gw/web"}, "action": "snat 8.8.8.8"}]}"#, true),
         ("routers/acme/gw", #"{"bgp": {"as": 65001}}"#, false),
+        // The hosts' own networks
+        ("routers/acme/gw", #"{"outside": "hosts"}"#, false),
+        ("routers/acme/way", #"{"reach": [{"to": "0.0.0.0/0"}]}"#, false),
+        ("routers/acme/way", #"{"publish": [{"port": "22", "to": "web/vm1"}]}"#, false),
+        ("routers/acme/way", #"{"outside": "none", "reach": null, "publish": null}"#, true),
+        ("ports/acme/web/spare", #"{"card": "eth0"}"#, false),
+        ("ports/acme/web/vm2", #"{"container": "other"}"#, false),
+        ("ports/acme/web/vm2", #"{"aliases": ["db"], "sshKeys": ["ssh-ed25519 AAAA"], "userData": "text"}"#, true),
         // Mirrors
         ("mirrors/acme/own", #"{"enabled": false}"#, true),
         ("mirrors/acme/own", #"{"to": "provider/sec/ids"}"#, false),

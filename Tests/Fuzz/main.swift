@@ -12,6 +12,8 @@ import Wire
 
 @testable import Agent
 @testable import Datapath
+@testable import HostStack
+@testable import Names
 @testable import Netlink
 @testable import Simulation
 
@@ -84,6 +86,8 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         NetlinkReader.forEachMessage(bytes) { reader in
             _ = RouteNetlink.link(reader)
             _ = reader.reason
+            _ = TrackedConnection(reader)
+            _ = Listener(reader, ipProtocol: IPProtocol.tcp)
         }
     case 6:
         _ = try? GossipFrame.decode(Array(bytes))
@@ -112,24 +116,31 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
             _ = reply.aged(1, for: DNSQuery(id: 0, "a", type: 1))
         }
         if let segment = TCPSegment(Array(bytes)) { _ = segment.reset }
-        fuzzNames(Array(bytes))
+        for service in [BridgeClient.Service.names, .metadata] { fuzzConnection(Array(bytes), service) }
+        _ = Firewall.all(in: RuleListing(text), families: [.ipv4, .ipv6])
+        _ = HostResolvers.servers(in: text)
         if let message = DHCPv6Message(Array(bytes)) {
             guard DHCPv6Message(message.encoded()) != nil else { fatalError("what was read can't be read again") }
         }
     }
 }
 
-/// What a machine says to a name server by TCP; the first byte says how long its segments are.
-private func fuzzNames(_ bytes: [UInt8]) {
-    var server = NameConnection(TCPSegment(sequence: 0, flags: TCPFlags.syn), start: 0, now: 0)
+/// The bytes of a machine for a service of its bridge; the first byte says how long its segments are.
+private func fuzzConnection(_ bytes: [UInt8], _ service: BridgeClient.Service) {
+    var server = BridgeConnection(TCPSegment(sequence: 0, flags: TCPFlags.syn), start: 0, now: 0, service: service)
     let size = Int(bytes.first ?? 0) + 1
     var at = 1
     while at < bytes.count, !server.isOver {
         let segment = TCPSegment(
             sequence: UInt32(at), acknowledgement: 1, flags: TCPFlags.ack, window: 0xffff,
             data: Array(bytes[at...].prefix(size)))
-        let questions = server.take(segment, now: 0).questions
-        for query in questions { _ = server.answer(query.answer(code: .refused), now: 0) }
+        for request in server.take(segment, now: 0).requests {
+            switch request {
+            case .question(let query): _ = server.answer(query.answer(code: .refused), now: 0)
+            case .page(let head):
+                _ = server.answer(MetadataPages(of: .blank, in: Topology()).response(to: head), now: 0)
+            }
+        }
         at += size
     }
 }

@@ -1,6 +1,7 @@
 """Servers with a fresh Debian and nothing of Selvage but its package, and the checks that all runtimes share."""
 import json
 import os
+import shlex
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ HERE = os.path.dirname(os.path.realpath(__file__))
 sys.path.append(f"{HERE}/../Cluster")
 import servers  # noqa: E402
 from checks import check, finish, refused  # noqa: E402, F401
-from cluster import wait_for  # noqa: E402
+from cluster import Refused, wait_for  # noqa: E402
 
 BINARY = os.path.abspath(sys.argv[1])
 INSTALL = "apt-get install -qy --no-install-recommends"
@@ -46,6 +47,18 @@ def output(*command, **options):
 def each(function, items):
     with ThreadPoolExecutor(64) as pool:
         return list(pool.map(function, items))
+
+
+class Guest:
+    def __init__(self, name):
+        self.name = name
+
+    def run(self, command, text="", timeout=600):
+        done = subprocess.run(["ssh", "-F", f"{os.environ['GUESTS']}/ssh_config", "-oConnectTimeout=90", "-oServerAliveCountMax=30", self.name, "bash -ec " + shlex.quote(command)],
+                              input=text, capture_output=True, text=True, timeout=timeout)
+        if done.returncode:
+            raise Refused(done.returncode, f"{command}\n{done.stderr}{done.stdout}")
+        return done.stdout.strip()
 
 
 def prepare(*roots):

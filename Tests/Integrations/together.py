@@ -6,13 +6,11 @@
 """
 import os
 import re
-import shlex
 import subprocess
 import sys
 import tempfile
 
-from rack import BINARY, HERE, SERVE, TINY, check, documented, domain, each, finish, found, output, ports, refused, servers, wait_for
-from cluster import Refused
+from rack import BINARY, HERE, SERVE, TINY, Guest, check, documented, domain, each, finish, found, output, ports, refused, servers, wait_for
 
 
 def package_release(old, work):
@@ -30,18 +28,6 @@ def start_guests(work):
     output("tar", "-cf", f"{work}/cargo", "-C", work, "old", "new", "-C", HERE, "guest")
     image = output(f"{HERE}/../Guests/image", f"{servers.ROOT}/.build/guests", output(f"{HERE}/root", "runtimes"))
     return subprocess.call([f"{HERE}/../Guests/boot", image, f"{work}/cargo", "3", sys.executable, *sys.argv])
-
-
-class Guest:
-    def __init__(self, name):
-        self.name = name
-
-    def run(self, command, text="", timeout=600):
-        done = subprocess.run(["ssh", "-F", f"{os.environ['GUESTS']}/ssh_config", "-oConnectTimeout=90", "-oServerAliveCountMax=30", self.name, "bash -ec " + shlex.quote(command)],
-                              input=text, capture_output=True, text=True, timeout=timeout)
-        if done.returncode:
-            raise Refused(done.returncode, f"{command}\n{done.stderr}{done.stdout}")
-        return done.stdout.strip()
 
 
 def while_talking(host, enter, address, action):

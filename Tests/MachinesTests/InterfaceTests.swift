@@ -85,14 +85,11 @@ import Wire
         #expect(edit.topology.ports[old.path].map { $0.host == nil } == true)
     }
 
-    @Test mutating func `a host's port leads to one machine, within the leg's network`() throws {
+    @Test mutating func `a host's port leads to one machine`() throws {
         let published: Value = ["published": [["port": "8080", "target": "80"]]]
-        let leg = try connect("h1", HostLeg(DevicePath(tenant: "t", name: "b")).boundInterface, ["owner": "attach"])
-        var port = try connect("h1", "c1", published)
+        try connect("h1", HostLeg(DevicePath(tenant: "t", name: "b")).boundInterface, ["owner": "attach"])
+        try connect("h1", "c1", published)
         #expect(refusal("c2", published) == .inUse)
-        #expect(HostLeg.rules(for: [leg, port])?.contains("8080") == true)
-        port.addresses = [try InterfaceAddress(parsing: "192.0.2.2/24")]
-        #expect(HostLeg.rules(for: [leg, port])?.contains("8080") == false)
     }
 
     @Test func `ports are collected later after a start, and not if their interface returns`() {
@@ -106,6 +103,20 @@ import Wire
                 missing: Dictionary(uniqueKeysWithValues: step.missing.map { ($0, 60) }), now: step.now)
             #expect(due == step.due)
         }
+    }
+
+    @Test func `DHCP and DNS that lack something get warnings, unless a way out supplies it`() throws {
+        func warnings(_ outside: String) throws -> [String] {
+            try draw(
+                """
+                tenants:
+                  t:
+                    bridges: { b: { subnet: 10.0.0.0/24, dhcp: true, dns: true, ports: [vm] } }
+                    routers: { gw: { links: [{ bridge: b }], outside: \(outside) } }
+                """
+            ).warnings(of: ["t"])
+        }
+        #expect(try warnings("none").count == 2 && warnings("hosts").isEmpty)
     }
 
     @Test func `addresses outside the subnet and an MTU beyond the tunnels get warnings`() throws {

@@ -14,16 +14,21 @@ import Wire
     private var objects: [TopologyObject] { topology.keys.sorted().compactMap { topology[$0] } }
 
     /// Only the API has these.
-    private static let bindingKeys = ["next", "keep", "published"]
+    private static let bindingKeys = ["next", "keep", "published", "container"]
 
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/StoreTests/Fixtures/objects.yaml").topology
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
         // Fields and kinds that manifests don't have.
         let container: Value = [
-            "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60),
+            "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60), "container": "c1",
             "next": ["host": "h2", "interface": "sv1"],
-            "published": [["protocol": "udp", "address": "192.0.2.1", "port": .integer(53), "target": .integer(5353)]],
+            "published": [
+                [
+                    "protocol": "udp", "address": "192.0.2.1", "port": .integer(53), "target": .integer(5353),
+                    "count": .integer(2),
+                ]
+            ],
         ]
         let key = try #require(ObjectKey(Port.kind, "plain/quiet/b"))
         topology[key] = TopologyObject(key, from: container, Reading(.api), in: topology)

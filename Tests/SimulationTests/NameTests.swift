@@ -176,10 +176,10 @@ import Wire
                     at: "acme/office/desk")
             }
             let verdict = send(port: 53)
-            let packet = try #require(verdict.nameSegment)
+            let packet = try #require(verdict.bridgeSegment)
             #expect(packet.segment.flags == TCPFlags.syn && verdict.drop == .consumed && verdict.packets.isEmpty)
             #expect(!verdict.isCacheable && verdict.trace.contains { $0.stage == "dns" })
-            #expect(send(port: 54).nameSegment == nil)
+            #expect(send(port: 54).bridgeSegment == nil)
             let back = packet.client.frame(TCPSegment(sequence: 7, flags: TCPFlags.rst, data: [1]))
             #expect(checksumFaults(back) == [] && Carried.talk(back).hasSuffix(":4000"))
             var simulator = Simulator(fabric: host.fabric, state: host.state)

@@ -118,6 +118,34 @@ import Wire
         }
     }
 
+    /// The fields that format 6 adds. A router takes a tunnel key with `outside`.
+    private static var commandsOfFormat6: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.4.0", format: 6)
+        var router = Router(path: DevicePath(tenant: "home", name: "gw"))
+        router.outside = .hosts
+        router.prefersNear = true
+        router.reach = [.blank]
+        router.publications = [.blank]
+        router.publications[0].ports = PortRange(80, 81)
+        router.publications[0].machine = "web/vm"
+        var bridge = Bridge(path: DevicePath(tenant: "home", name: "web"))
+        bridge.metadata.sshKeys = ["ssh-ed25519 AAAA"]
+        bridge.metadata.userData = "#cloud-config\n"
+        var port = Port(path: PortPath(device: bridge.path, name: "vm"), kind: .bridge)
+        port.metadata = bridge.metadata
+        port.metadata.hostname = "first"
+        port.aliases = ["db"]
+        port.container = "c1"
+        port.card = "eth0"
+        port.published = [PublishedPort(.udp, ports: PortRange(5000, 5009), target: 6000)]
+        return [
+            Transaction(time: 1700, operations: [.putNode(node), .setFormat(6)]),
+            Transaction(time: 1700, operations: [.put(.router(router)), .put(.bridge(bridge)), .put(.port(port))]),
+        ]
+    }
+
     private static func entries(_ version: String) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -128,7 +156,8 @@ import Wire
                         [.init(NodeID(1), .voter), .init(NodeID(2), .joining), .init(NodeID(3), .learner)],
                         outgoing: [NodeID(1)]))),
         ]
-        for command in commands + (version == "5" ? commandsOfFormat5 : []) {
+        for command in commands + (version >= "5" ? commandsOfFormat5 : []) + (version >= "6" ? commandsOfFormat6 : [])
+        {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
         }
         return entries
@@ -166,7 +195,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1", "5"]) func `the log and the snapshot of a version are read, and make the same state`(
+    @Test(arguments: ["1", "5", "6"]) func `the log and the snapshot of a version are read, and make the same state`(
         _ version: String
     ) throws {
         if let wanted = ProcessInfo.processInfo.environment["SELVAGE_WRITE_FIXTURES"], wanted == version {
@@ -184,7 +213,8 @@ import Wire
         #expect(summary.cluster == "c1" && read.topology == state.topology && read.members == state.members)
     }
 
-    @Test(arguments: ["1", "5"]) func `this version still writes what earlier ones wrote`(_ version: String) throws {
+    @Test(arguments: ["1", "5", "6"]) func `this version still writes what earlier ones wrote`(_ version: String) throws
+    {
         let directory = temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let copy = directory + "/log.db"

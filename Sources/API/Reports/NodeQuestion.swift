@@ -7,6 +7,7 @@ import Gateway
 import HTTP
 import Store
 import Topology
+import Wire
 
 /// The diagnostic questions that nodes answer. Endpoints, their OpenAPI description, forwarding between nodes and the client's calls
 /// follow from these declarations.
@@ -43,7 +44,7 @@ package enum Questions {
             "port": "The port where the packet arrives, `tenant/device/port`.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
         ], on: .details
-    ) { try Tracer(agent: $0.agent).trace(port: $1["port"] ?? "", packet: $1["packet"] ?? "") }
+    ) { try Tracer(agent: $0.agent, node: $0).trace(port: $1["port"] ?? "", packet: $1["packet"] ?? "") }
     static let metrics = NodeQuestion(
         "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops.",
         on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
@@ -76,6 +77,8 @@ package protocol ReportSource: Sendable {
 
     /// The host's routing daemons, by ``UplinkAnswer/port``.
     func daemons() async -> [String: DaemonStatus]
+    /// The host's part in a packet that a router sends it, in words.
+    func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool)
     func members(of pool: String) -> [MemberAnswer]
     /// - Parameter status: `nil` while the node stops.
     @available(*, noasync)

@@ -11,6 +11,7 @@ import Wire
 /// Traces a described packet through the same simulation that forwards packets. Nothing is sent.
 struct Tracer {
     let agent: Agent
+    let node: any ReportSource
 
     func trace(port portText: String, packet packetText: String) throws(APIError) -> TraceAnswer {
         let topology = agent.topology
@@ -118,15 +119,18 @@ struct Tracer {
     private func answer(_ verdict: Verdict, _ frame: [UInt8], _ path: PortPath, _ topology: Topology) -> TraceAnswer {
         var layout = PacketLayout()
         let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+        let onHost = followOutside(verdict, frame)
         let outcome: String
-        if !verdict.outputs.isEmpty {
+        if let onHost, onHost.isDropped {
+            outcome = "drop: \(onHost.text)"
+        } else if !verdict.outputs.isEmpty {
             outcome = verdict.outputs.count == 1 ? "forward" : "forward, \(verdict.outputs.count) copies"
         } else if let wait = verdict.wait {
             outcome = "wait for the MAC of \(wait.address)"
         } else if let drop = verdict.drop, drop != .consumed {
             outcome = "drop: \(drop.rawValue)" + (verdict.packets.isEmpty ? "" : ", and tell the sender")
         } else {
-            outcome = verdict.packets.isEmpty && verdict.nameSegment == nil ? "consumed" : "answered"
+            outcome = verdict.packets.isEmpty && verdict.bridgeSegment == nil ? "consumed" : "answered"
         }
         let installed = agent.flows().first { $0.ingress == path.description && matches($0, key) }
         let flow: String
@@ -139,12 +143,27 @@ struct Tracer {
                 verdict.isCacheable
                 ? "none yet: the first such packet installs it" : "none: each such packet is decided by itself"
         }
+        var steps = agent.spoofedSources()[path].map { [["source", path.description, $0]] } ?? []
+        steps += verdict.trace.map { [$0.stage, $0.object, $0.text] }
+        if let onHost { steps.append(["host", agent.host, onHost.text]) }
         return TraceAnswer(
             host: agent.host, revision: topology.revision,
-            steps: (agent.spoofedSources()[path].map { [["source", path.description, $0]] } ?? [])
-                + verdict.trace.map { [$0.stage, $0.object, $0.text] }, verdict: outcome,
+            steps: steps, verdict: outcome,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
             egress: egress(verdict, topology), detours: detours(verdict, frame))
+    }
+
+    /// `nil` unless the packet leaves by a router's way out on this host.
+    private func followOutside(_ verdict: Verdict, _ frame: [UInt8]) -> (text: String, isDropped: Bool)? {
+        let exits = Set(verdict.trace.filter { $0.stage == "out" }.map(\.object))
+        let router = agent.topology.outsideRouters.first {
+            exits.contains("\(PortPath(outsideOf: $0.path, on: agent.host))")
+        }
+        guard let router, let output = verdict.outputs.last else { return nil }
+        var layout = PacketLayout()
+        let sent = verdict.frame(frame, leavingAs: output.header)
+        return node.followOutside(
+            sent.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }, from: router.path)
     }
 
     /// Packets that come back from services. The API has the hosts of these ports continue the trace.

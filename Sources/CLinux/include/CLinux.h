@@ -183,6 +183,8 @@ int cl_enter(int namespace_fd);
 int cl_unshare_network(void);
 int cl_mount_private(void);
 int cl_mount_bind(const char *source, const char *target);
+// Makes a file without a name or a disk; its descriptor, or -errno.
+int cl_memory_file(void);
 // Makes a pipe whose ends no other program gets; 0 or -errno.
 int cl_pipe(int ends[2]);
 int cl_mount_proc(void);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Wire
@@ -8,14 +9,14 @@ import Wire
 /// strangers from the kernel's tunnel interfaces, and knows the interfaces that the host can't do without.
 ///
 /// An interface is never open between two steps. It is closed before the datapath gives it up, and opened after the datapath has it
-/// again. All rules are one ``HostNetwork``, and outlive the node.
+/// again. All rules are one ``InterfaceFilters``, and outlive the node.
 ///
 /// Belongs to one thread at a time. Its methods block.
 package struct HostBoundary: Sendable {
     package private(set) var vital = VitalInterfaces()
     private var ledger = InterfaceLedger()
-    private var tunnels: [Int32: HostNetwork.Rule] = [:]
-    private var writer: HostNetworkWriter
+    private var tunnels: [Int32: InterfaceFilters.Rule] = [:]
+    private var writer: FilterWriter
     private let route: RouteNetlink
     private let routeChanges: DefaultRouteMonitor
     /// Links and default routes as of the last survey; the latter are `nil` when they have to be read again.
@@ -36,7 +37,7 @@ package struct HostBoundary: Sendable {
     /// - Parameter file: keeps the ledger for the next run.
     package init(file: String) throws {
         self.file = file
-        writer = try HostNetworkWriter()
+        writer = try FilterWriter()
         route = try RouteNetlink()
         routeChanges = try DefaultRouteMonitor()
     }
@@ -105,7 +106,7 @@ package struct HostBoundary: Sendable {
         enforce()
     }
 
-    private static func rule(ofTunnel filters: Set<TrafficFilter>) -> HostNetwork.Rule? {
+    private static func rule(ofTunnel filters: Set<TrafficFilter>) -> InterfaceFilters.Rule? {
         guard filters.contains(.dropOtherSources) else { return nil }
         return .tunnel(sources: Set(filters.compactMap { if case .accept(let source) = $0 { source } else { nil } }))
     }
@@ -194,7 +195,7 @@ package struct HostBoundary: Sendable {
         for name in interfaces {
             let index = DroppedErrors.unlessGone("a tunnel accepts all sources") { try route.index(of: name) }
             guard let index else { continue }
-            tunnels[index] = sources.map(HostNetwork.Rule.tunnel)
+            tunnels[index] = sources.map(InterfaceFilters.Rule.tunnel)
         }
         enforce()
     }
@@ -229,7 +230,7 @@ package struct HostBoundary: Sendable {
     }
 
     private mutating func enforce() {
-        var network = HostNetwork()
+        var network = InterfaceFilters()
         network.rules = ledger.rules(links).merging(tunnels) { _, tunnel in tunnel }
         repaired.formUnion(writer.apply(network))
         // On a kernel without such filters a machine loses its carrier instead. The next binding brings the interface up.

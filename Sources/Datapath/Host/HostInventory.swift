@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import HostStack
 import Netlink
 
 /// Resources that a datapath has on its host. Comparing them with what exists shows what to repair, and what other programs did.
@@ -43,12 +44,7 @@ package struct HostInventory: Sendable {
         /// Interfaces of lost ports that another program detached from the datapath, and tunnel interfaces that it removed. Other
         /// interfaces may be removed or replaced at any time, so they aren't reported.
         package var taken: [String] = []
-        /// Interfaces that need a new chain, with the VLANs that pass it.
-        package var closing: [String: Set<VLANTag>] = [:]
-        /// Interfaces in ``closing`` whose chain another program removed or changed.
-        package var opened: [String] = []
-        /// Interfaces with a chain that no port needs.
-        package var unwanted: [String] = []
+        package var chains = ChainKeeper.Repairs()
 
         package init() {}
     }
@@ -87,12 +83,12 @@ package struct HostInventory: Sendable {
             guard interface.isGuarded, let chains = found.chains else { continue }
             let vlans = links.vlans(on: interface.name)
             let isClosed = chains[interface.name] == IngressGuard.Chain(rules: interface.passing?.count ?? 0)
-            if !isClosed || interface.passing != vlans { repairs.closing[interface.name] = vlans }
-            if !isClosed, interface.passing != nil { repairs.opened.append(interface.name) }
+            if !isClosed || interface.passing != vlans { repairs.chains.closing[interface.name] = vlans }
+            if !isClosed, interface.passing != nil { repairs.chains.opened.append(interface.name) }
         }
         // Chains of lost ports aren't listed: opening a port again replaces its chain.
         let guarded = Set(interfaces.values.filter(\.isGuarded).map(\.name))
-        repairs.unwanted = (found.chains ?? [:]).keys.filter { !guarded.contains($0) }.sorted()
+        repairs.chains.unwanted = (found.chains ?? [:]).keys.filter { !guarded.contains($0) }.sorted()
         return repairs
     }
 }

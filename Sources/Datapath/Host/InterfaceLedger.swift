@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import HostStack
 import Netlink
 
 /// The interfaces of this host that are bound to a port, or were. An interface stays here until it disappears, an operator
@@ -42,8 +43,8 @@ package struct InterfaceLedger: Sendable, Equatable {
     }
 
     /// The rules that keep these interfaces from the host.
-    package func rules(_ links: LinkStack) -> [Int32: HostNetwork.Rule] {
-        var rules: [Int32: HostNetwork.Rule] = [:]
+    package func rules(_ links: LinkStack) -> [Int32: InterfaceFilters.Rule] {
+        var rules: [Int32: InterfaceFilters.Rule] = [:]
         for (index, entry) in entries where entry.state != .guarded {
             let vlans = links[index].map { links.vlans(on: $0.name) } ?? []
             rules[index] = entry.state == .closed ? .closed(except: vlans) : .closedInbound(except: vlans)

@@ -7,7 +7,8 @@ package struct VitalInterfaces: Sendable, Equatable {
     /// Why the host needs each interface, by name. A reason continues a sentence that begins with the name.
     package private(set) var reasons: [String: String] = [:]
 
-    package static let remedy = "bind a spare card, or a VLAN or macvlan interface on this one"
+    package static let remedy =
+        "bind a spare card, share this one by card: in place of interface:, or set outside: hosts on a router"
 
     package init() {}
 

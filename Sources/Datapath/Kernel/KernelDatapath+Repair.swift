@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Synchronization
@@ -24,7 +25,7 @@ extension KernelDatapath {
             let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
             guard let links else { return damage }
             let repairs = inventory.repairs(found, LinkStack(links))
-            if let report = chains.apply(repairs, authors: authors).report { damage.reports.append(report) }
+            if let report = chains.apply(repairs.chains, authors: authors).report { damage.reports.append(report) }
             damage.lostPorts = repairs.lost
             // Tunnel interfaces stay, for the ports that replace the lost ones.
             for port in repairs.lost { state.ports[port.value] = nil }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Synchronization
@@ -171,10 +172,10 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         state.withLock { state in
             if state.inheritedChains.isEmpty { return }
             var repairs = HostInventory.Repairs()
-            repairs.unwanted = state.ports.values.map(\.interface.name).filter(state.inheritedChains.contains)
-            state.inheritedChains.subtract(repairs.unwanted)
+            repairs.chains.unwanted = state.ports.values.map(\.interface.name).filter(state.inheritedChains.contains)
+            state.inheritedChains.subtract(repairs.chains.unwanted)
             // The next repair removes chains that this leaves.
-            _ = chains.apply(repairs, authors: [])
+            _ = chains.apply(repairs.chains, authors: [])
         }
         return results
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Synchronization
@@ -24,10 +25,10 @@ extension UserspaceDatapath {
         let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
         guard let links else { return damage }
         let repairs = inventory.repairs(found, LinkStack(links))
-        let (failures, report) = chains.apply(repairs, authors: authors)
+        let (failures, report) = chains.apply(repairs.chains, authors: authors)
         state.withLock { state in
             for (number, port) in state.ports {
-                guard let name = port.interface?.name, let vlans = repairs.closing[name] else { continue }
+                guard let name = port.interface?.name, let vlans = repairs.chains.closing[name] else { continue }
                 state.ports[number]?.interface?.passing = failures[name] == nil ? vlans : nil
                 state.ports[number]?.warning = failures[name].map(Self.warning(ofOpen:))
             }

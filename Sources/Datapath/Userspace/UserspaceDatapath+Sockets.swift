@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import HostStack
 import Linux
 import Netlink
 import Wire

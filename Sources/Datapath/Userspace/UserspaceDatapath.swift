@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Synchronization

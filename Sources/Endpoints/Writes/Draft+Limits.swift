@@ -11,7 +11,10 @@ extension Draft {
         if let most = topology.limit(.objectsPerChange, of: tenant), written.count > most {
             throw .overLimit(.objectsPerChange, of: tenant, written.count, most, "split the change")
         }
-        let affected = Set(written.flatMap { Self.limits(of: $0.kind, isNew: topology[$0] == nil) })
+        var affected = Set(written.flatMap { Self.limits(of: $0.kind, isNew: topology[$0] == nil) })
+        if changed.values.contains(where: { $0?.as(Port.self)?.metadata.isEmpty == false }) {
+            affected.insert(.entries)
+        }
         var after: Topology?
         for limit in TenantSettings.Limit.allCases where affected.contains(limit) {
             guard let most = topology.limit(limit, of: tenant) else { continue }

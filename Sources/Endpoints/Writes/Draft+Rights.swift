@@ -22,6 +22,7 @@ extension Draft {
                 "\(key): \(call.caller.name) may not change \(change): leave that as selvage export shows it, or ask an operator"
             )
         }
+        for key in keys { try refuseHiddenSecret(key) }
         try bound(byLimitsOf: tenant)
         try refuseUngrantedAddresses(call.caller)
         try refuseContestedAddresses(for: tenant)

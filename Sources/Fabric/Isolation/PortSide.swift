@@ -29,7 +29,9 @@ package enum PortSide: UInt8, Sendable, Comparable {
             self = .machine
             return
         }
-        if port.segment != nil || port.vxlan != nil || port.uplink != nil || port.owner == Self.attachmentOwner {
+        if port.segment != nil || port.vxlan != nil || port.card != nil || port.uplink != nil
+            || port.owner == Self.attachmentOwner
+        {
             self = .outside
         } else if port.owner != nil || port.uuid != nil || Self.machineNames.contains(where: interface.hasPrefix)
             || interface.utf8.dropLast(4).last == UInt8(ascii: "-") && interface == port.path.labInterface

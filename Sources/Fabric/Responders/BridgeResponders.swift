@@ -10,6 +10,8 @@ package struct BridgeResponders: Sendable {
     package var names: NameProgram?
     package var multicast: MulticastService?
     package var querier: GroupQuerier?
+    /// The MAC of the metadata service; `nil` if neither the bridge nor a port of it has metadata.
+    package var metadataMAC: MACAddress?
     /// Addresses of machines that the bridge's settings name, by name in lower case.
     package var hosts: [String: [IPAddress]] = [:]
     /// Names of the same machines, by address.
@@ -26,8 +28,13 @@ package struct BridgeResponders: Sendable {
             || bridge.multicast != nil
     }
 
-    init(_ bridge: Bridge, _ routers: [DHCPProgram.RouterPort], mtu: Int, hosts: [String], local: String) {
+    init(
+        _ bridge: Bridge, _ routers: [DHCPProgram.RouterPort], hasMetadata: Bool, mtu: Int, hosts: [String],
+        local: String
+    ) {
         ownMACs = ["dhcp", "ra"].map { Port.derivedMAC(of: "\($0) \(bridge.path)") }
+        metadataMAC = hasMetadata ? ownMACs[0] : nil
+        let bridge = hasMetadata && routers.isEmpty ? bridge.withRouteToMetadata : bridge
         for host in bridge.dhcp.flatMap(\.hosts) {
             guard let name = host.name?.lowercased() else { continue }
             self.hosts[name, default: []].append(host.address)
@@ -57,6 +64,15 @@ package struct BridgeResponders: Sendable {
 }
 
 extension Bridge {
+    /// Machines without a default route get one to the metadata service, on their link (RFC 3442).
+    fileprivate var withRouteToMetadata: Bridge {
+        var bridge = self
+        for (place, subnet) in dhcp.enumerated() where subnet.router == nil && subnet.subnet.family == .ipv4 {
+            bridge.dhcp[place].routes.append(DHCPRoute(Prefix(Metadata.address), via: Prefix.all(.ipv4).address))
+        }
+        return bridge
+    }
+
     /// The bridge's settings with its own name server and domain where none are configured.
     fileprivate func withDefaults(_ names: NameProgram) -> Bridge {
         var bridge = self

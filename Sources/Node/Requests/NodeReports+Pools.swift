@@ -28,7 +28,8 @@ extension NodeReports {
         let known = agent.health(of: member, in: pool, behind: router.path)
         // A member without a configured port gets connections at the ports of the virtual address.
         var ports: Set<UInt32> = []
-        for virtual in router.translation.virtual where virtual.pool == pool.path.name {
+        for virtual in router.translation.virtual + replica.state.topology.publishedAddresses(of: router)
+        where virtual.pool == pool.path.name {
             if let own = member.port {
                 ports.insert(UInt32(virtual.ipProtocol) << 16 | UInt32(own))
                 continue

@@ -5,6 +5,7 @@ import Gateway
 import Linux
 import Store
 import Topology
+import Wire
 
 /// The services that diagnostic questions and metrics read.
 struct NodeReports: ReportSource {
@@ -14,6 +15,7 @@ struct NodeReports: ReportSource {
     let gateway: GatewayService
     let machines: MachineService
     let exporter: FlowExporter
+    let host: HostService
     let threads: ReportThreads
 
     var agent: Agent { context.agent }
@@ -22,4 +24,7 @@ struct NodeReports: ReportSource {
     var uptimeSeconds: Double { Double(monotonicNanoseconds() - context.started) / 1e9 }
     var machineProblems: [PortPath: String] { machines.problems }
     func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }
+    func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
+        host.follow(key, from: router)
+    }
 }

@@ -2,8 +2,10 @@
 import API
 import Agent
 import Consensus
+import Fields
 import Foundation
 import Founding
+import HostSide
 import NIOCore
 import Store
 import TLS
@@ -44,6 +46,8 @@ enum PeerMethod: UInt8 {
     case vitalInterfaces = 20
     /// Give a closed interface back to the host: its name -> JSON of ``ReleaseOutcome``.
     case release = 21
+    /// The host's addresses and published ports: empty -> JSON of `Exposure`.
+    case exposure = 22
     /// The host's time of day, seconds since the Unix epoch: empty, or the requester's -> 8 bytes.
     case clock = 31
     /// The node's own addresses, and new ones of others that it was given: empty -> JSON of `HostAddresses` by host.
@@ -63,7 +67,7 @@ extension NodeResponder {
             var reader = ByteReader(bytes)
             let revision: UInt64 = try reader.number()
             let milliseconds: UInt32 = try reader.number()
-            return [await follower.wait(for: revision, seconds: Double(milliseconds) / 1000) ? 1 : 0]
+            return [await waitHere(for: revision, seconds: Double(milliseconds) / 1000) ? 1 : 0]
         case .knowledge: return Array(try JSONEncoder().encode(try await PeerKnowledge.all(replica.status())))
         case .sign:
             guard let record = replica.state.nodes[node] else {
@@ -111,6 +115,7 @@ extension NodeResponder {
             return secret
         case .hasStateSecret: return [flowState.keys[String(decoding: bytes, as: UTF8.self)] == nil ? 0 : 1]
         case .standing: return Array(try JSONEncoder().encode(gateway.standing(for: node)))
+        case .exposure: return try await host.exposure().value(.api).json
         case .vitalInterfaces: return Array(try JSONEncoder().encode(context.agent.vitalInterfaces))
         case .release:
             return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))

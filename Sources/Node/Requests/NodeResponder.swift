@@ -18,7 +18,7 @@ import Wire
 struct NodeResponder: NodeInterface {
     let context: NodeContext
     let follower: Follower
-    let legs: LegService
+    let host: HostService
     let boundary: BoundaryService
     let vitalInterfaces = VitalInterfaceCache()
     let flowState: StateService
@@ -35,8 +35,16 @@ struct NodeResponder: NodeInterface {
     func log(_ line: String) { context.say(line) }
 
     func isPresent(_ interface: String) -> Bool { Veth.isPresent(interface) }
-    func updateLeg(in bridge: DevicePath) async throws { try await legs.updateLeg(in: bridge) }
+    func updateHost(for port: Port?) async throws { try await host.update(for: port) }
+    func takenPorts(_ transport: PublishedPort.Transport) async throws -> [PublishedPort] {
+        try await host.takenPorts(transport)
+    }
     func answerDocker(_ call: String, _ body: Value) async -> Value? { await DockerDriver(self).answer(call, body) }
+
+    /// Waits until a revision is in force on this host. Returns false after a timeout.
+    func waitHere(for revision: UInt64, seconds: Double) async -> Bool {
+        await follower.wait(for: revision, seconds: seconds) ? await host.catchUp(seconds: seconds) : false
+    }
 
     func problem(of port: PortPath) async -> String? {
         // The agent may not have noticed a new interface yet.
@@ -143,7 +151,7 @@ struct NodeResponder: NodeInterface {
         await withTaskGroup(of: (String, Bool?).self) { group in
             for node in replica.state.nodes.values {
                 if node.id == replica.id {
-                    group.addTask { [self] in (node.name, await follower.wait(for: revision, seconds: seconds)) }
+                    group.addTask { [self] in (node.name, await waitHere(for: revision, seconds: seconds)) }
                     continue
                 }
                 let silence = known?[node.id.description]?.silenceSeconds

@@ -28,6 +28,7 @@ private struct Presence: Equatable {
     /// `nil` if the port answers nobody. A linked router has no cache: it reads MACs from the topology.
     init?(_ path: PortPath, in topology: Topology) {
         guard let port = topology.ports[path], port.kind == .router, port.isEnabled, port.attachment != .none,
+            !path.isOutside,
             topology.routers[path.device]?.isEnabled == true
         else { return nil }
         mac = port.mac
@@ -127,13 +128,20 @@ extension Fabric {
                 return nil
             }
         }
+        return Frame.announcement(of: address, mac: port.mac, isRouter: true)
+    }
+}
+
+extension Frame {
+    /// A gratuitous ARP request, or an unsolicited neighbor advertisement.
+    package static func announcement(of address: IPAddress, mac: MACAddress, isRouter: Bool) -> [UInt8]? {
         if let own = address.v4 {
-            return Frame.arp(operation: 1, sender: (port.mac, own), target: (.zero, own), etherDestination: .broadcast)
+            return Frame.arp(operation: 1, sender: (mac, own), target: (.zero, own), etherDestination: .broadcast)
         }
         return address.v6.map { own in
             Frame.neighborAdvertisement(
-                target: own, mac: port.mac, etherDestination: .multicast(for: IPv6Address.allNodes),
-                destination: .allNodes, solicited: false, isRouter: true)
+                target: own, mac: mac, etherDestination: .multicast(for: IPv6Address.allNodes),
+                destination: .allNodes, solicited: false, isRouter: isRouter)
         }
     }
 }

@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 import Wire
 
-/// A machine that sends DNS queries to its bridge, with addresses and ports of both ends.
-package struct NameClient: Sendable, Hashable {
+/// A machine that asks a service of its bridge, with addresses and ports of both ends.
+package struct BridgeClient: Sendable, Hashable {
+    /// The services that take connections.
+    package enum Service: Sendable { case names, metadata }
+
     package var tenant: Tag
     /// The port that the machine is behind.
     package var port: Tag
@@ -10,16 +14,20 @@ package struct NameClient: Sendable, Hashable {
     var serverMAC: MACAddress
     var address: IPAddress
     var serverAddress: IPAddress
-    /// The machine's UDP or TCP port. The server's is ``DNSQuery/port``.
+    /// The machine's UDP or TCP port.
     var sourcePort: UInt16
+    package var service = Service.names
 
-    /// Frame with a TCP segment of the server.
+    /// Frame with a TCP segment of the server. Metadata has a hop limit of 1, so a machine can't route it on to
+    /// its containers.
     package func frame(_ segment: TCPSegment) -> [UInt8] {
         Frame.tcp(
             etherSource: serverMAC, etherDestination: mac, source: serverAddress, destination: address,
-            sourcePort: DNSQuery.port, destinationPort: sourcePort, sequence: segment.sequence,
+            sourcePort: service == .names ? DNSQuery.port : Metadata.port, destinationPort: sourcePort,
+            sequence: segment.sequence,
             acknowledgement: segment.acknowledgement, flags: UInt8(truncatingIfNeeded: segment.flags),
-            window: segment.window, maximumSegmentSize: segment.maximumSegmentSize, data: segment.data)
+            window: segment.window, maximumSegmentSize: segment.maximumSegmentSize, ttl: service == .names ? 64 : 1,
+            data: segment.data)
     }
 }
 
@@ -28,11 +36,11 @@ package struct NameQuestion: Sendable {
     package var query: DNSQuery
     /// Servers to ask for names that the bridge doesn't know, in order.
     package var resolvers: [IPAddress]
-    package var client: NameClient
+    package var client: BridgeClient
     /// The query's TCP connection, identified by the server's initial sequence number; `nil`: the query came by UDP.
     package var connection: UInt32?
 
-    package init(query: DNSQuery, resolvers: [IPAddress], client: NameClient, connection: UInt32? = nil) {
+    package init(query: DNSQuery, resolvers: [IPAddress], client: BridgeClient, connection: UInt32? = nil) {
         (self.query, self.resolvers, self.client, self.connection) = (query, resolvers, client, connection)
     }
 
@@ -44,15 +52,15 @@ package struct NameQuestion: Sendable {
     }
 }
 
-/// A TCP segment from a machine to its bridge's name server. Answers depend on earlier segments, so the agent keeps the
+/// A TCP segment from a machine to a service of its bridge. Answers depend on earlier segments, so the agent keeps the
 /// connections. Few verdicts have a segment: as a class it takes one word of each.
-package final class NameSegment: Sendable {
+package final class BridgeSegment: Sendable {
     package let segment: TCPSegment
-    package let client: NameClient
+    package let client: BridgeClient
     /// See ``NameQuestion/resolvers``.
     package let resolvers: [IPAddress]
 
-    init(_ segment: TCPSegment, client: NameClient, resolvers: [IPAddress]) {
+    init(_ segment: TCPSegment, client: BridgeClient, resolvers: [IPAddress]) {
         (self.segment, self.client, self.resolvers) = (segment, client, resolvers)
     }
 }

@@ -68,9 +68,11 @@ extension Simulator {
         case .discover:
             guard let found = find(client.lease, asked: asked.map { IPAddress($0) }, program.share)?.v4 else {
                 if isTracing {
-                    note(
-                        "dhcp", Int(index), "\(message.mac) asks: no address of \(client.network.subnet.subnet) is left"
-                    )
+                    let reason =
+                        client.lease.pool.count == 0
+                        ? "the port has no address, and dhcp has no range"
+                        : "no address of \(client.network.subnet.subnet) is left"
+                    note("dhcp", Int(index), "\(message.mac) asks: \(reason)")
                 }
                 return drop(.noLease, at: index)
             }

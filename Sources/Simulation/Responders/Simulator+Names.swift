@@ -33,7 +33,7 @@ extension Simulator {
             drop(.malformed, at: index)
             return true
         }
-        let client = NameClient(
+        let client = BridgeClient(
             tenant: port.tenant, port: port.tag, mac: key.etherSource, serverMAC: server.mac, address: key.ipSource,
             serverAddress: server.address, sourcePort: key.sourcePort)
         if isTCP {
@@ -42,7 +42,7 @@ extension Simulator {
                 return true
             }
             if isTracing { note("dns", Int(index), "a TCP segment for the bridge's name server") }
-            verdict.nameSegment = NameSegment(segment, client: client, resolvers: program.service.resolvers)
+            verdict.bridgeSegment = BridgeSegment(segment, client: client, resolvers: program.service.resolvers)
             if verdict.drop == nil { verdict.drop = .consumed }
             return true
         }
@@ -52,7 +52,7 @@ extension Simulator {
             return true
         }
         let question = NameQuestion(query: query, resolvers: program.service.resolvers, client: client)
-        let (answer, words) = reply(to: query, program, port.device)
+        let (answer, words) = reply(to: query, program, at: index)
         if isTracing { note("dns", Int(index), "\(DNSQuery.name(of: query.type)) \(query.name): \(words)") }
         if let answer {
             self.answer(question.frame(answer), from: index, isFromBridge: true)
@@ -65,10 +65,10 @@ extension Simulator {
 
     /// Answers a query that came by TCP; `nil`: resolvers have to be asked.
     package mutating func answer(to question: NameQuestion) -> [UInt8]? {
-        guard let port = fabric.port(question.client.port).map({ portRecords[Int($0.value)] }), !port.isRouter,
-            let program = fabric.tables.responders[port.device]?.names
+        guard let index = fabric.port(question.client.port)?.value, !portRecords[Int(index)].isRouter,
+            let program = fabric.tables.responders[portRecords[Int(index)].device]?.names
         else { return question.query.answer(code: .refused, isOwn: false) }
-        return reply(to: question.query, program, port.device).answer
+        return reply(to: question.query, program, at: index).answer
     }
 
     /// The name server that a packet is for.
@@ -89,10 +89,11 @@ extension Simulator {
     }
 
     /// Answer to a query, with a description for traces. The answer is `nil` if resolvers have to be asked.
-    private mutating func reply(to query: DNSQuery, _ program: NameProgram, _ device: Int32) -> (
+    private mutating func reply(to query: DNSQuery, _ program: NameProgram, at index: Int32) -> (
         answer: [UInt8]?, words: String
     ) {
         typealias RecordType = DNSQuery.RecordType
+        let device = portRecords[Int(index)].device
         guard query.operation == 0 else { return (query.answer(code: .notImplemented), "operation not supported") }
         guard query.recordClass == 1 else { return (query.answer(code: .refused), "class not supported") }
         if RecordType.transfers.contains(query.type) { return (query.answer(code: .refused), "zone transfer refused") }
@@ -118,7 +119,7 @@ extension Simulator {
                     }
                 return (query.answer(records, authority: records.isEmpty ? [start] : []), "the domain itself")
             }
-            guard let all = addresses(of: String(name.dropLast(domain.utf8.count + 1)), device) else {
+            guard let all = addresses(of: String(name.dropLast(domain.utf8.count + 1)), askedAt: index) else {
                 return (none, "no such name")
             }
             let wanted = all.filter { address in
@@ -135,13 +136,15 @@ extension Simulator {
         if program.service.resolvers.isEmpty || !query.wantsRecursion {
             return (query.answer(code: .refused, isOwn: false), "not a name of the tenant, and not forwarded")
         }
+        if program.service.resolvers == NameService.hostResolvers { return (nil, "forwarded to the host's servers") }
         return (nil, "forwarded to \(program.service.resolvers[0])")
     }
 
     // MARK: - Names of ports
 
     /// Addresses of a name below the domain; `nil`: the name doesn't exist.
-    private mutating func addresses(of name: String, _ device: Int32) -> [IPAddress]? {
+    private mutating func addresses(of name: String, askedAt port: Int32) -> [IPAddress]? {
+        let device = portRecords[Int(port)].device
         let labels = name.split(separator: ".", omittingEmptySubsequences: false)
         guard labels.count <= Self.deepest, !labels.contains("") else { return nil }
         let tenant = fabric.bridgePaths[Int(device)].tenant
@@ -150,8 +153,12 @@ extension Simulator {
             guard let bridge = fabric.tables.indexOfBridge[path] ?? fabric.tables.names.bridge(path) else { continue }
             if let found = addresses(of: labels[..<count].joined(separator: "."), on: bridge) { return found }
         }
-        // A name without a bridge is one of the client's bridge, or else of the only other bridge that has it.
+        // A name without a bridge is one of the client's bridges, or else of the only other bridge that has it.
         if let own = addresses(of: name, on: device) { return own }
+        let near = fabric.tables.names.siblings(of: port).map { fabric.portPaths[Int($0)].device }
+        for path in near.sorted() where path.tenant == tenant {
+            if let found = fabric.tables.indexOfBridge[path].flatMap({ addresses(of: name, on: $0) }) { return found }
+        }
         var found: [IPAddress]?
         for index in otherBridges(of: tenant, than: device) {
             guard let other = addresses(of: name, on: index) else { continue }
@@ -169,17 +176,22 @@ extension Simulator {
     private mutating func addresses(of name: String, on bridge: Int32) -> [IPAddress]? {
         let path = PortPath(device: fabric.bridgePaths[Int(bridge)], name: name)
         let named = fabric.tables.responders[bridge]?.hosts[name] ?? []
-        guard let index = fabric.tables.index(of: path) ?? fabric.tables.names.port(path) else {
-            return named.isEmpty ? nil : named
-        }
+        var ports = fabric.tables.names.aliases[path] ?? []
+        if let index = fabric.tables.index(of: path) ?? fabric.tables.names.port(path) { ports.insert(index) }
+        if ports.isEmpty { return named.isEmpty ? nil : named }
+        let found = ports.sorted().prefix(Self.addressesOfName).flatMap { addresses(at: $0) }
+        return Array((found + named.filter { !found.contains($0) }).prefix(Self.addressesOfName))
+    }
+
+    private mutating func addresses(at index: Int32) -> [IPAddress] {
         var port = portRecords[Int(index)]
         // The name of a link to a router stands for the router's address.
         if port.attachment == .peer, portRecords[Int(port.peer)].isRouter { port = portRecords[Int(port.peer)] }
-        var found = fabric.addresses(of: port.record).map(\.address) + named
+        var found = fabric.addresses(of: port.record).map(\.address)
         for family in [AddressFamily.ipv4, .ipv6] where !found.contains(where: { $0.family == family }) {
             if let leased = state.leasedAddress(at: port.tag, family: family) { found.append(leased) }
         }
-        return Array(found.prefix(Self.addressesOfName))
+        return found
     }
 
     /// Name below the domain for an address.

@@ -16,6 +16,7 @@ extension Simulator {
         // VLANs have no services.
         verdict.mask.include(.hasVLAN)
         guard !key.hasVLAN, port.vlan == 0 else { return false }
+        if let mac = responders.metadataMAC, answerMetadata(as: mac, index, port, packet) { return true }
         switch key.etherType {
         case EtherType.ipv4:
             if let program = responders.dhcp, answerDHCP(program, index, port, packet) { return true }

@@ -274,6 +274,8 @@ extension ClusterState {
         if object.assignedKey != nil {
             guard let assigned = before?.assignedKey ?? takeTunnelKey() else { return noTunnelKey(key) }
             object.assignedKey = assigned
+        } else {
+            release(before)
         }
         set(key, object, before, &change)
         return nil

@@ -21,7 +21,7 @@ extension ClusterState {
                         remedy: "use \(ClusterState.blocksOfPool) at most")
                 ])
         }
-        if let (path, _) = PortBlock.read(pool: pool), topology.routers[path]?.translation.isEmpty != false {
+        if let (path, _) = PortBlock.read(pool: pool), topology.routers[path]?.translates != true {
             return .failed(
                 .notFound,
                 [

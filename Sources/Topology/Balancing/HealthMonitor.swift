@@ -95,7 +95,7 @@ extension PortPath {
 extension Topology {
     /// The router's pools that have health checks, sorted by name.
     package func monitored(by router: Router) -> [Pool] {
-        Set(router.translation.virtual.map(\.pool)).sorted().compactMap { name in
+        Set(router.poolNames).sorted().compactMap { name in
             pools[DevicePath(tenant: router.path.tenant, name: name)].flatMap { $0.monitor == nil ? nil : $0 }
         }
     }

@@ -25,6 +25,8 @@ package struct Bridge: Sendable, Equatable {
 
     /// Addresses for ports that ask for any free one; empty: all of ``subnets``.
     package var assignable: [DHCPRange] = []
+    /// Defaults for its machines, see ``Topology/metadata(of:)``.
+    package var metadata = Metadata()
 
     package init(path: DevicePath) { self.path = path }
 }
@@ -49,7 +51,10 @@ extension Bridge: TenantObject {
         Field(
             "assign", \.assignable, .list(DHCPSubnet.range),
             "Addresses for containers and others that ask for a free one"
-        ).usually("all of `subnet`").since(4),
+        ).usually("the free ones of `subnet`").since(4),
+        Field("sshKeys", \.metadata.sshKeys, Metadata.keys, "Public keys for cloud-init of all its machines").since(6),
+        Field("userData", \.metadata.userData, .optional(Metadata.text), "Default for `userData` of its ports")
+            .secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]

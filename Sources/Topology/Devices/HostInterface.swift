@@ -46,6 +46,7 @@ extension Port {
         if next == nil {
             forgetMAC()
             (keep, published) = (nil, [])
+            container = nil
         }
         if learnedAt != nil { learnedAt = 0 }
         next = nil
@@ -74,4 +75,9 @@ extension Topology {
             taken.append(next)
         }
     }
+}
+
+/// Up to 15 hexadecimal digits that follow from a text.
+package func shortHash(_ text: String, _ digits: Int) -> String {
+    String(String(stableHash(text) | 1 << 63, radix: 16).suffix(digits))
 }

@@ -143,6 +143,33 @@ extension Port: ObjectType {
             set: { $0.published = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
+        Field(
+            "container", .optional(.name), "Id that all ports of one container have", get: \.container,
+            set: { $0.container = $1 }
+        )
+        .changed(by: .operatorsSet).only(in: .api).since(6),
+        Field("aliases", .aliases, "Bridges: further DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 })
+            .only(if: \.isOfBridge).since(6),
+        Field(
+            "card", .optional(.card), "Bridges: interface that the port shares with `host`", get: \.card,
+            set: { $0.card = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operators).excludes("vxlan", "peer").since(6),
+        Field(
+            "hostname", .optional(.domain), "Bridges: host name for cloud-init", get: \.metadata.hostname,
+            set: { $0.metadata.hostname = $1 }
+        )
+        .only(if: \.isOfBridge).usually("the port's name").since(6),
+        Field(
+            "sshKeys", Metadata.keys, "Bridges: public keys for cloud-init, besides the bridge's",
+            get: \.metadata.sshKeys, set: { $0.metadata.sshKeys = $1 }
+        )
+        .only(if: \.isOfBridge).since(6),
+        Field(
+            "userData", .optional(Metadata.text), "Bridges: user data for cloud-init", get: \.metadata.userData,
+            set: { $0.metadata.userData = $1 }
+        )
+        .only(if: \.isOfBridge).secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
             .only(in: .api).always(),
     ]
@@ -161,8 +188,10 @@ extension Port: ObjectType {
 
     private var isOfBridge: Bool { kind == .bridge }
     private var isOfRouter: Bool { kind == .router }
-    /// The interface that the node itself makes for VXLAN end points.
-    private var impliedInterface: String? { vxlan == nil ? nil : path.vxlanInterface }
+    /// The interface that the node itself makes for VXLAN end points, or on a shared card.
+    private var impliedInterface: String? {
+        vxlan == nil ? card.map(HostInterface.name(sharing:)) : path.vxlanInterface
+    }
     private var segmentName: String? {
         get { segment?.name }
         set { segment = newValue.map { EthernetSegment(name: $0) } }
@@ -191,6 +220,9 @@ extension Port: ObjectType {
             throw Mistake("a router's port has no VLANs", "set them on the bridge's port")
         }
         if isOfRouter, uuid != nil { throw Mistake("a router's port has no uuid", "set it on a machine's port") }
+        if isOfRouter, card != nil || !aliases.isEmpty || !metadata.isEmpty {
+            throw Mistake("a router's port has no card, aliases or metadata", "set them on a bridge's port")
+        }
         if isOfBridge, !granted.isEmpty {
             throw Mistake("a bridge's port has no granted", "set it on the router's port")
         }
@@ -212,6 +244,9 @@ extension Port: ObjectType {
                 "write host: h1, interface: tap0; or \(unbinding) to unbind the port")
         }
         if rare != nil {
+            if card != nil, interface ?? impliedInterface != impliedInterface {
+                throw Mistake("has both card and interface", "leave out one of them")
+            }
             if self.host == nil || next?.host == self.host { next = nil }
             if self.host == nil { (keep, published) = (nil, []) }
         }
@@ -231,8 +266,14 @@ extension Form<PortPath> {
 }
 
 extension Form<String> {
+    /// Rules of nftables name the card, so it has no signs that they would read.
+    fileprivate static let card = checked("the name of an interface") { HostInterface.isValid($0) && isValidName($0) }
     package static let uuid = described("a UUID") { text in
         text.split(separator: "-", omittingEmptySubsequences: false).map(\.utf8.count) == [8, 4, 4, 4, 12]
             && text.allSatisfy { $0 == "-" || $0.isASCII && $0.isHexDigit } ? text.lowercased() : nil
     }
+}
+
+extension Form<Set<String>> {
+    package static let aliases = set(.name).refusing("has more than 16 names", "name fewer") { $0.items.count > 16 }
 }

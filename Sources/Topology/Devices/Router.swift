@@ -13,13 +13,25 @@ package struct Router: Sendable, Equatable {
     package var filters = Filters()
     package var translation = Translation()
     package var bgp: BGPSpeaker?
+    /// Whether a host prefers its own ports among equal routes.
+    package var prefersNear = false
+    package var outside = Outside.none
+    package var reach: [Reach] = []
+    package var publications: [Publication] = []
+    /// The tunnel key of its ports to the hosts; 0 without ``outside``.
+    package var outsideKey: UInt32 = 0
 
     package init(path: DevicePath) { self.path = path }
 
     /// Whether the members of a pool are behind one of its addresses.
     package func balances(_ pool: DevicePath) -> Bool {
-        path.tenant == pool.tenant && translation.virtual.contains { $0.pool == pool.name }
+        path.tenant == pool.tenant && poolNames.contains(pool.name)
     }
+
+    /// Whether it may need ports for source translation.
+    package var translates: Bool { !translation.isEmpty || !poolNames.isEmpty }
+
+    var poolNames: [String] { translation.virtual.map(\.pool) + publications.compactMap(\.pool) }
 }
 
 extension Router: TenantObject {
@@ -41,10 +53,27 @@ extension Router: TenantObject {
         Field("vips", \.translation.virtual, .records(), "Virtual addresses of pools").labeled("virtual address")
             .planned { $0.translation.virtual.map { ("vip \($0.id)", $0.description) } },
         Field("bgp", \.bgp, .optional(.record()), "BGP settings of all its uplinks").changed(by: .operators),
+        Field("near", \.prefersNear, .flag, "Among equal routes, hosts prefer those by their own ports").since(6),
+        Field("outside", \.outside, .choice, "`hosts`: machines leave by their own host's default route and address")
+            .changed(by: .operatorsSet).since(6),
+        Field("reach", \.reach, .records(), "Destinations that `outside` would refuse; 256 at most")
+            .changed(by: .operatorsSet).since(6),
+        Field("publish", \.publications, .records(), "Ports of the hosts that lead to machines; 256 at most")
+            .changed(by: .operatorsSet).since(6),
+        Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Key of `outside` in tunnels. Not read")
+            .only(in: .api).written { router, _ in router.outside != .none }.since(6),
     ]
+
+    package var assignedKey: UInt32? {
+        get { outside == .none ? nil : outsideKey }
+        set { outsideKey = outside == .none ? 0 : newValue ?? 0 }
+    }
+
+    package mutating func finish(_ given: Value, _ scope: Scope) { outsideKey = 0 }
 
     package func check(in topology: Topology, _ found: inout [Problem]) {
         topology.check(self, &found)
+        topology.checkOutside(of: self, &found)
         if !translation.isEmpty { topology.checkTranslation(of: self, &found) }
     }
 }

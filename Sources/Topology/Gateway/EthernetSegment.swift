@@ -20,6 +20,17 @@ extension Topology {
         return ports(of: path.device).filter { $0.segment?.name == segment.name }
     }
 
+    /// Hosts' own cards are mostly in one LAN, which a loop would flood.
+    func checkSharedCards(beside port: Port, _ found: inout [Problem]) {
+        let other = ports(of: port.path.device).first {
+            $0.card != nil && $0.path != port.path && ($0.segment == nil || port.segment == nil)
+        }
+        guard let other else { return }
+        found.add(
+            port.path, "shares a card, as \(other.path) does, so frames may circle",
+            remedy: "give both the same segment, or different ones if they are in different LANs")
+    }
+
     func checkSegment(of port: Port, _ found: inout [Problem]) {
         guard let segment = port.segment else { return }
         func problem(_ text: String, _ remedy: String) { found.add(port.path, text, remedy: remedy) }

@@ -21,12 +21,14 @@ extension Topology {
     }
 
     private func entries(of tenant: String, _ routers: [Router]) -> Int {
-        var count = 0
+        let bytesPerEntry = 256
+        var count = (ports.metadataBytes[tenant] ?? 0) / bytesPerEntry
         for router in routers {
             count += router.routes.count + router.translation.virtual.count
             count += router.translation.rules.reduce(0) { $0 + $1.condition.entries }
         }
         for bridge in bridges.values where bridge.path.tenant == tenant {
+            count += bridge.metadata.bytes / bytesPerEntry
             count += bridge.subnets.count + bridge.dhcp.reduce(0) { $0 + $1.hosts.count }
         }
         for chain in chains.values(of: tenant) { count += chain.rules.reduce(0) { $0 + $1.condition.entries } }

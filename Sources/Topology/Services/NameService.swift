@@ -15,6 +15,8 @@ package struct NameService: Sendable, Hashable {
 
     /// Maximum number of ``resolvers`` and ``servers``.
     package static let entries = 4
+    /// Stands for the name servers of the machine's host in ``resolvers``. It is never stored.
+    package static let hostResolvers = [IPAddress.blank]
     /// Bounds of ``lifetime``.
     package static let lifetimes: ClosedRange<UInt32> = 0...86_400
 
@@ -29,7 +31,8 @@ extension NameService: Record {
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
         Field("domain", \.domain, .domain, "The end of all names, up to 128 letters").usually("`TENANT.internal`"),
-        Field("forward", \.resolvers, .list(.address), "Servers for other names; 4 at most").changed(by: .operatorsSet),
+        Field("forward", \.resolvers, .list(.address), "Servers for other names; 4 at most").changed(by: .operatorsSet)
+            .usually("behind `outside`, the host's"),
         Field("server", \.servers, .list(.address), "Addresses that answer, one in each network; 4 at most").usually(
             "the router's"),
         Field("ttl", \.lifetime, .seconds(lifetimes), "Seconds that answers may be cached"),

@@ -267,3 +267,23 @@ tenants:
             address: 100.64.9.1/30
             vxlan: { vni: 9000, as: 65000, peers: [192.0.2.4 as 65004] }
             peers: [{ address: 100.64.9.2, as: 65000 }]
+
+  home:
+    pools: { www: { members: [10.0.1.11] } }
+    bridges:
+      web:
+        subnet: 10.0.1.0/24
+        sshKeys: [ssh-ed25519 AAAA all]
+        userData: "#cloud-config\n"
+        ports:
+          vm: { aliases: [db], hostname: vm.example.org, sshKeys: [ssh-ed25519 BBBB own], userData: "#!/bin/sh\n" }
+      lan: { ports: { h1: { host: h1, card: eth0 } } }
+    routers:
+      gw:
+        links: [{ bridge: web }]
+        near: true
+        outside: hosts
+        reach: [10.20.0.0/24, { to: 192.0.2.11, protocol: tcp, port: [22, 80-89] }]
+        publish:
+          - { port: 80, pool: www }
+          - { protocol: udp, port: 5000-5009, to: web/vm, target: 6000, hosts: [h1], address: 192.0.2.11 }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
-import Linux
 import Synchronization
 
 /// Errors that no caller can handle, but that leave something undone on the host. All are counted, and some are logged.

@@ -6,29 +6,41 @@ import Netlink
 /// Repairs the nftables chains that keep frames of bound interfaces from the host's own stack, and finds out who changed them.
 ///
 /// Belongs to one thread at a time.
-struct ChainKeeper: Sendable {
+package struct ChainKeeper: Sendable {
+    /// Chains to make, and chains to remove.
+    package struct Repairs: Sendable, Equatable {
+        /// Interfaces that need a new chain, with the VLANs that pass it.
+        package var closing: [String: Set<VLANTag>] = [:]
+        /// Interfaces in ``closing`` whose chain another program removed or changed.
+        package var opened: [String] = []
+        /// Interfaces with a chain that no port needs.
+        package var unwanted: [String] = []
+
+        package init() {}
+    }
+
     private let ingress: IngressGuard?
     private let monitor: RuleMonitor?
     /// Readable after a change of nftables rules; `nil` if the kernel doesn't report changes.
-    var descriptor: Int32? { monitor?.descriptor }
+    package var descriptor: Int32? { monitor?.descriptor }
 
     /// Longest time from a change to the kernel's notification, milliseconds.
     private static let latestNews: Int32 = 50
 
-    init() { (ingress, monitor) = (try? IngressGuard(), try? RuleMonitor()) }
+    package init() { (ingress, monitor) = (try? IngressGuard(), try? RuleMonitor()) }
 
     /// Existing chains by interface; `nil` if they can't be read.
-    func chains() -> [String: IngressGuard.Chain]? { try? ingress?.chains() }
+    package func chains() -> [String: IngressGuard.Chain]? { try? ingress?.chains() }
 
     /// Names of the programs that changed rules since the last call.
-    func authors() -> Set<String> { monitor?.authors() ?? [] }
+    package func authors() -> Set<String> { monitor?.authors() ?? [] }
 
     /// Makes and removes chains.
     ///
     /// - Parameter authors: programs that changed rules since the last check.
     /// - Returns: why interfaces are still open to the host's stack, by name, and a report for the operator.
-    func apply(
-        _ repairs: HostInventory.Repairs, authors: Set<String>
+    package func apply(
+        _ repairs: Repairs, authors: Set<String>
     ) -> (failures: [String: String], report: HostReport?) {
         guard let ingress else { return ([:], nil) }
         var failures: [String: String] = [:]

@@ -3,27 +3,27 @@ import Glibc
 import Linux
 import Netlink
 
-/// Puts a ``HostNetwork`` in force, and repairs it. Belongs to one thread at a time.
-struct HostNetworkWriter: Sendable {
+/// Puts ``InterfaceFilters`` in force, and repairs them. Belongs to one thread at a time.
+package struct FilterWriter: Sendable {
     private let control: TrafficControl
     private let monitor: FilterMonitor
     /// The rules in force, by index, as of the last notification.
-    private var applied: [Int32: HostNetwork.Rule] = [:]
+    private var applied: [Int32: InterfaceFilters.Rule] = [:]
     /// Interfaces whose filters have to be read again.
     private var stale: Set<Int32> = []
     /// Reasons why interfaces lack their rule, by index. Each call of ``apply(_:)`` tries them again.
-    private(set) var failures: [Int32: String] = [:]
+    package private(set) var failures: [Int32: String] = [:]
 
     /// Readable when filters may need repair.
-    var trigger: Int32 { monitor.descriptor }
+    package var trigger: Int32 { monitor.descriptor }
 
-    init() throws {
+    package init() throws {
         control = try TrafficControl()
         monitor = try FilterMonitor()
     }
 
     /// Finds the interfaces with filters of an earlier run. The next ``apply(_:)`` removes those that it doesn't want.
-    mutating func inherit() -> [Int32: Set<TrafficFilter>] {
+    package mutating func inherit() -> [Int32: Set<TrafficFilter>] {
         var found: [Int32: Set<TrafficFilter>] = [:]
         let effect: StaticString = "filters of an earlier run may stay"
         let holders = DroppedErrors.attempt(effect) { [control] in try control.holders() }
@@ -37,7 +37,7 @@ struct HostNetworkWriter: Sendable {
     }
 
     /// Changes the filters that differ. Returns the interfaces whose filters another program had changed.
-    mutating func apply(_ network: HostNetwork) -> [Int32] {
+    package mutating func apply(_ network: InterfaceFilters) -> [Int32] {
         stale.formUnion(monitor.changed()?.filter { applied[$0] != nil } ?? Set(applied.keys))
         let due = stale.union(Set(applied.keys).union(network.rules.keys).filter { applied[$0] != network.rules[$0] })
         failures = [:]
@@ -64,7 +64,7 @@ struct HostNetworkWriter: Sendable {
     }
 
     /// Frames that the filters of these interfaces dropped.
-    func drops(at indexes: [Int32]) -> UInt64 {
+    package func drops(at indexes: [Int32]) -> UInt64 {
         guard !indexes.isEmpty, let holders = try? control.holders() else { return 0 }
         return indexes.reduce(0) { $0 + UInt64(holders[$1]?.drops ?? 0) }
     }
@@ -79,7 +79,8 @@ struct HostNetworkWriter: Sendable {
             try control.removeHolder(from: index)
             return true
         }
-        let steps = HostNetwork.steps(from: found.own, to: wanted.filter { holder.hasEgress || $0.hook == .ingress })
+        let steps = InterfaceFilters.steps(
+            from: found.own, to: wanted.filter { holder.hasEgress || $0.hook == .ingress })
         for filter in steps.add { try control.add(filter, to: index) }
         for filter in steps.remove { try control.remove(filter, from: index) }
         return !steps.add.isEmpty || !steps.remove.isEmpty
@@ -87,7 +88,7 @@ struct HostNetworkWriter: Sendable {
 }
 
 /// The current name of an interface; `nil` if it is gone.
-func interfaceName(_ index: Int32) -> String? {
+package func interfaceName(_ index: Int32) -> String? {
     var room = [CChar](repeating: 0, count: Int(IF_NAMESIZE))
     guard if_indextoname(UInt32(bitPattern: index), &room) != nil else { return nil }
     return String(decoding: room.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)

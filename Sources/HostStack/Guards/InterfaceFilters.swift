@@ -2,8 +2,10 @@
 import Netlink
 import Wire
 
-/// The rules that the node wants in its host's own network. ``HostNetworkWriter`` alone puts them in force and repairs them.
-package struct HostNetwork: Sendable, Equatable {
+/// The filters that keep machines and strangers out of the host. ``FilterWriter`` alone puts them in force and repairs them.
+///
+/// They are no part of ``HostNetwork``: they change in step with bindings, and must not wait for `nft`.
+package struct InterfaceFilters: Sendable, Equatable {
     /// The rule of one interface.
     package enum Rule: Sendable, Equatable {
         /// Nothing passes between the interface and the host's stack, except the host's own VLANs.

@@ -59,22 +59,22 @@ private struct Machine {
     }
 }
 
-extension NameConnection {
+extension BridgeConnection {
     fileprivate mutating func take(
         _ list: [TCPSegment], now: UInt64 = 0
     ) -> (segments: [TCPSegment], questions: [DNSQuery]) {
         var all: (segments: [TCPSegment], questions: [DNSQuery]) = ([], [])
         for segment in list {
-            let step = take(segment, now: now)
+            let step: (segments: [TCPSegment], requests: [Request]) = take(segment, now: now)
             all.segments += step.segments
-            all.questions += step.questions
+            for case .question(let query) in step.requests { all.questions.append(query) }
         }
         return all
     }
 }
 
 /// The server's end of TCP connections by which machines ask for names.
-@Suite struct NameConnectionTests {
+@Suite struct BridgeConnectionTests {
     private static let millisecond: UInt64 = 1_000_000
 
     private func stream(_ queries: [DNSQuery]) -> [UInt8] {
@@ -91,10 +91,10 @@ extension NameConnection {
     /// Both ends behind the handshake; sequence numbers pass zero soon.
     private func connect(
         _ bytes: [UInt8], ends: Bool = false, segmentSize: UInt16? = 1460
-    ) -> (server: NameConnection, machine: Machine) {
+    ) -> (server: BridgeConnection, machine: Machine) {
         let syn = TCPSegment(
             sequence: 0xffff_fff0, flags: TCPFlags.syn, window: 0xffff, maximumSegmentSize: segmentSize)
-        let server = NameConnection(syn, start: 0xffff_ff00, now: 0)
+        let server = BridgeConnection(syn, start: 0xffff_ff00, now: 0)
         #expect(server.opening.acknowledgement == 0xffff_fff1)
         let machine = Machine(bytes: bytes, ends: ends, first: 0xffff_fff1, expected: server.start &+ 1)
         return (server, machine)
@@ -135,7 +135,7 @@ extension NameConnection {
                 if toServer.isEmpty { machine.sent = machine.acknowledged }
                 while !toServer.isEmpty || !toMachine.isEmpty {
                     for segment in toServer where Int.random(in: 0..<20, using: &random) > 0 {
-                        let step = server.take(segment, now: now)
+                        let step = server.take([segment], now: now)
                         toMachine += step.segments
                         open += step.questions
                     }
@@ -225,7 +225,7 @@ extension NameConnection {
     @Test(arguments: [0, 1, 0x7fff_ffff, 0x8000_0000, 0x8000_0001, 0xffff_fffe] as [UInt32])
     func `acknowledgements from any distance are borne, also behind gigabytes of answers`(distance: UInt32) {
         let syn = TCPSegment(sequence: 7, acknowledgement: 0, flags: TCPFlags.syn, window: 0xffff)
-        var connection = NameConnection(syn, start: 99, now: 1)
+        var connection = BridgeConnection(syn, start: 99, now: 1)
         for sequence in [UInt32(8), 9] {
             _ = connection.take(
                 TCPSegment(
@@ -249,7 +249,7 @@ extension NameConnection {
                     window: UInt16.random(in: 0...2000, using: &random),
                     data: stream(queries(Int.random(in: 0...4, using: &random))))
                 let now = step * 100 * Self.millisecond
-                let (segments, questions) = server.take(segment, now: now)
+                let (segments, questions) = server.take([segment], now: now)
                 var sent = segments.count + server.tick(now: now).count
                 for question in questions where !server.isOver {
                     let answer = [UInt8](repeating: 0, count: Int.random(in: 0...9000, using: &random))

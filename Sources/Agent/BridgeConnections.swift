@@ -3,32 +3,35 @@ import Simulation
 import Synchronization
 import Wire
 
-/// The ``NameConnections`` of a host. Packet threads share them, because segments of one connection may come to several threads.
-package final class SharedNameConnections: Sendable {
-    private let table = Mutex(NameConnections())
+/// The ``BridgeConnections`` of a host. Packet threads share them, because segments of one connection may come to several threads.
+package final class SharedBridgeConnections: Sendable {
+    private let table = Mutex(BridgeConnections())
 
     package init() {}
 
-    func withLock<Result: Sendable>(_ body: (inout NameConnections) -> Result) -> Result {
+    func withLock<Result: Sendable>(_ body: (inout BridgeConnections) -> Result) -> Result {
         table.withLock { body(&$0) }
     }
 }
 
-/// TCP connections by which machines of this host send DNS questions. Kernel sockets can't serve them, because addresses of tenants
+/// TCP connections by which machines of this host ask for names and metadata. Kernel sockets can't serve them, because addresses of tenants
 /// overlap. Pure, except that Swift's hash has a random key in each process.
-struct NameConnections: Sendable {
+struct BridgeConnections: Sendable {
     /// A segment to send to a machine.
-    typealias Reply = (client: NameClient, segment: TCPSegment)
+    typealias Reply = (client: BridgeClient, segment: TCPSegment)
 
     /// By port.
-    private var connections: [Tag: [NameClient: NameConnection]] = [:]
+    private var connections: [Tag: [BridgeClient: BridgeConnection]] = [:]
 
     var count: Int { connections.values.reduce(0) { $0 + $1.count } }
 
     /// Takes a segment of a machine.
     ///
+    /// - Parameter page: the response to a request for metadata; `nil` resets the connection.
     /// - Returns: segments to send at once, and questions for ``answer(_:to:now:)``.
-    mutating func take(_ packet: NameSegment, now: UInt64) -> (replies: [Reply], questions: [NameQuestion]) {
+    mutating func take(_ packet: BridgeSegment, now: UInt64, page: ([UInt8]) -> [UInt8]?) -> (
+        replies: [Reply], questions: [NameQuestion]
+    ) {
         let (client, segment) = (packet.client, packet.segment)
         let control = segment.flags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst | TCPFlags.fin)
         // A repeated SYN belongs to the connection that it opened.
@@ -38,12 +41,21 @@ struct NameConnections: Sendable {
         guard let (start, step) = update(client, { ($0.start, $0.take(segment, now: now)) }) else {
             return (segment.reset.map { [(client, $0)] } ?? [], [])
         }
-        return (
-            step.segments.map { (client, $0) },
-            step.questions.map {
-                NameQuestion(query: $0, resolvers: packet.resolvers, client: client, connection: start)
+        var segments = step.segments
+        var questions: [NameQuestion] = []
+        for request in step.requests {
+            switch request {
+            case .question(let query):
+                questions.append(
+                    NameQuestion(query: query, resolvers: packet.resolvers, client: client, connection: start))
+            case .page(let head):
+                segments +=
+                    update(client) { connection in
+                        page(head).map { connection.answer($0, now: now) } ?? [connection.abort()]
+                    } ?? []
             }
-        )
+        }
+        return (segments.map { (client, $0) }, questions)
     }
 
     /// Sends an answer to a question of ``take(_:now:)``.
@@ -65,18 +77,19 @@ struct NameConnections: Sendable {
     }
 
     /// Opens a connection. If there are too many, the one unused for longest is reset.
-    private mutating func open(_ client: NameClient, _ syn: TCPSegment, now: UInt64) -> [Reply] {
+    private mutating func open(_ client: BridgeClient, _ syn: TCPSegment, now: UInt64) -> [Reply] {
         var replies: [Reply] = []
         let own = connections[client.port] ?? [:]
         let crowd =
-            own.count >= AgentLimits.nameConnectionsPerPort
-            ? [own] : count >= AgentLimits.nameConnections ? Array(connections.values) : []
+            own.count >= AgentLimits.bridgeConnectionsPerPort
+            ? [own] : count >= AgentLimits.bridgeConnections ? Array(connections.values) : []
         if let unused = crowd.joined().min(by: { $0.value.lastUse < $1.value.lastUse })?.key,
             let reset = update(unused, { $0.abort() })
         {
             replies.append((unused, reset))
         }
-        let connection = NameConnection(syn, start: NameConnections.start(of: client, now: now), now: now)
+        let connection = BridgeConnection(
+            syn, start: BridgeConnections.start(of: client, now: now), now: now, service: client.service)
         connections[client.port, default: [:]][client] = connection
         replies.append((client, connection.opening))
         return replies
@@ -84,12 +97,13 @@ struct NameConnections: Sendable {
 
     /// The server's first sequence number: a clock with ticks of about 4 µs, plus a keyed hash, so that others can't guess it
     /// (RFC 6528 section 3).
-    private static func start(of client: NameClient, now: UInt64) -> UInt32 {
+    private static func start(of client: BridgeClient, now: UInt64) -> UInt32 {
         UInt32(truncatingIfNeeded: now >> 12) &+ UInt32(truncatingIfNeeded: client.hashValue)
     }
 
     /// Steps a connection, and forgets it when it is over. `nil`: there is none.
-    private mutating func update<Result>(_ client: NameClient, _ step: (inout NameConnection) -> Result) -> Result? {
+    private mutating func update<Result>(_ client: BridgeClient, _ step: (inout BridgeConnection) -> Result) -> Result?
+    {
         guard var connection = connections[client.port]?.removeValue(forKey: client) else { return nil }
         let result = step(&connection)
         if !connection.isOver {

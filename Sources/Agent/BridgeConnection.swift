@@ -2,12 +2,20 @@
 import Simulation
 import Wire
 
-/// Server side of a TCP connection by which a machine sends DNS questions (RFC 9293, 7766). Pure: it takes segments, answers and the time
-/// in monotonic nanoseconds, and returns the segments to send.
+/// Server side of a TCP connection by which a machine sends DNS questions, or one request for metadata (RFC 9293, 7766).
+/// Pure: it takes segments, answers and the time in monotonic nanoseconds, and returns the segments to send.
 ///
 /// Server and machine are on one host, so there is no congestion control, only a fixed number of segments in flight. Data behind
 /// a gap is dropped: the client sends it again.
-struct NameConnection: Sendable {
+struct BridgeConnection: Sendable {
+    /// A whole message of the client.
+    enum Request: Sendable {
+        case question(DNSQuery)
+        /// The head of an HTTP request.
+        case page([UInt8])
+    }
+
+    private let service: BridgeClient.Service
     /// The server's first sequence number (ISS).
     let start: UInt32
     /// The client's (IRS).
@@ -68,7 +76,8 @@ struct NameConnection: Sendable {
     private static let openNanoseconds: UInt64 = 60_000_000_000
 
     /// Accepts the SYN of a client. Send ``opening`` next.
-    init(_ syn: TCPSegment, start: UInt32, now: UInt64) {
+    init(_ syn: TCPSegment, start: UInt32, now: UInt64, service: BridgeClient.Service = .names) {
+        self.service = service
         (self.start, clientStart) = (start, syn.sequence)
         (expected, unacknowledged) = (syn.sequence &+ 1, start &+ 1)
         let asked = syn.maximumSegmentSize.map(Int.init) ?? Self.standardSegment
@@ -87,7 +96,7 @@ struct NameConnection: Sendable {
     /// Takes a segment of the client (RFC 9293 section 3.10.7.4).
     ///
     /// - Returns: segments to send, and questions to answer with ``answer(_:now:)``.
-    mutating func take(_ segment: TCPSegment, now: UInt64) -> (segments: [TCPSegment], questions: [DNSQuery]) {
+    mutating func take(_ segment: TCPSegment, now: UInt64) -> (segments: [TCPSegment], requests: [Request]) {
         if segment.flags & TCPFlags.rst != 0 {
             // A reset with another number may be forged (RFC 5961 section 3.2).
             isOver = segment.sequence == expected
@@ -118,9 +127,9 @@ struct NameConnection: Sendable {
             return [abort()]
         }
         openQuestions -= 1
-        outgoing.append(network: UInt16(message.count))
+        if service == .names { outgoing.append(network: UInt16(message.count)) }
         outgoing += message
-        isClosing = hasClientEnded && openQuestions == 0
+        isClosing = service == .metadata || hasClientEnded && openQuestions == 0
         return transmit(now: now)
     }
 
@@ -175,11 +184,10 @@ struct NameConnection: Sendable {
         return recovering > 0
     }
 
-    /// Takes data, and returns the questions that it completes. Each follows its length of two bytes (RFC 1035 section 4.2.2).
-    /// `nil`: the data isn't DNS.
+    /// Takes data, and returns the requests that it completes. `nil`: the data isn't of the service's protocol.
     ///
     /// Data without room for its answers isn't acknowledged, so that the client sends it again.
-    private mutating func read(_ segment: TCPSegment, now: UInt64) -> [DNSQuery]? {
+    private mutating func read(_ segment: TCPSegment, now: UInt64) -> [Request]? {
         let known = Int(Int32(bitPattern: expected &- segment.sequence))
         guard known >= 0, known <= segment.data.count, !hasClientEnded else { return [] }
         let hasRoom =
@@ -193,17 +201,34 @@ struct NameConnection: Sendable {
             expected &+= 1
             hasClientEnded = true
         }
-        var questions: [DNSQuery] = []
+        let requests = service == .names ? takeQuestions() : takeHead()
+        openQuestions += requests?.count ?? 0
+        return requests
+    }
+
+    /// An empty line ends the head (RFC 9112 section 2.2). The answer closes the connection, so what follows is ignored.
+    private mutating func takeHead() -> [Request]? {
+        let head = received.filter { $0 != UInt8(ascii: "\r") }
+        let lineEnd = UInt8(ascii: "\n")
+        guard let end = head.indices.dropFirst().first(where: { head[$0] == lineEnd && head[$0 - 1] == lineEnd }) else {
+            return received.count > AgentLimits.metadataRequestBytes ? nil : []
+        }
+        received = []
+        return [.page(Array(head[..<end]))]
+    }
+
+    /// Each question follows its length of two bytes (RFC 1035 section 4.2.2).
+    private mutating func takeQuestions() -> [Request]? {
+        var questions: [Request] = []
         while received.count >= 2 {
             let length = Int(received[0]) << 8 | Int(received[1])
             guard length <= SimulationLimits.nameQuestion else { return nil }
             if received.count < 2 + length { break }
             guard var query = DNSQuery(Array(received[2..<2 + length])) else { return nil }
             query.isOverTCP = true
-            questions.append(query)
+            questions.append(.question(query))
             received.removeFirst(2 + length)
         }
-        openQuestions += questions.count
         return questions
     }
 

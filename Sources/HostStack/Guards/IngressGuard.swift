@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Netlink
 
 /// Keeps frames received on interfaces from the host's own network stack. Only the userspace engine needs this, because openvswitch
 /// takes frames from the stack by itself. Each interface has an nftables chain at its ingress that drops all frames. The chains are

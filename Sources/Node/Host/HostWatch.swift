@@ -2,6 +2,7 @@
 import API
 import Agent
 import Datapath
+import HostStack
 import Linux
 import Netlink
 import Store
@@ -17,7 +18,6 @@ final class HostWatch: NodeService {
     private let isStopped = Mutex(false)
 
     private static let intervalMilliseconds: Int32 = 1000
-    private static let remedy = "keep other programs from Selvage's interfaces, filters and tables"
 
     init(_ context: NodeContext) throws {
         self.context = context
@@ -47,17 +47,24 @@ final class HostWatch: NodeService {
     private func look(linksChanged: Bool) -> Bool {
         let reports = isStopped.withLock { $0 ? nil : context.agent.followHost(linksChanged: linksChanged) }
         guard let reports else { return false }
-        let changes = alarms.withLock {
-            $0.update(
-                reports.map { ($0.kind.rawValue, $0.text) }, now: monotonicNanoseconds(), time: rfc3339(wallSeconds()))
-        }
-        for (name, text) in changes {
+        alarms.withLock { $0.show(reports, on: context.alarms) }
+        return true
+    }
+}
+
+extension HostAlarms {
+    private static let remedy =
+        "keep other programs from Selvage's interfaces, filters and tables; this notice ends after an hour"
+
+    /// Raises the alarms for new reports, and ends old ones.
+    mutating func show(_ reports: [HostReport], on board: AlarmBoard) {
+        let named = reports.map { ($0.kind.rawValue, $0.text) }
+        for (name, text) in update(named, now: monotonicNanoseconds(), time: rfc3339(wallSeconds())) {
             if let text {
-                context.alarms.raise(Alarm(.host, about: name, text, remedy: Self.remedy))
+                board.raise(Alarm(.host, about: name, text, remedy: Self.remedy))
             } else {
-                context.alarms.clear(.host, about: name)
+                board.clear(.host, about: name)
             }
         }
-        return true
     }
 }

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+/// Decides which connections machines may begin by their host. The host's rules and `selvage trace` both follow from it.
+package struct ExitPolicy: Sendable, Equatable {
+    /// The decision about a new connection.
+    package enum Verdict: Sendable, Equatable {
+        /// An operator allowed it, by whatever link it leaves.
+        case allowed
+        /// It may leave by the link of a default route, or go to a published port.
+        case passes
+        case refused(String)
+    }
+
+    /// The first entry that matches decides. Empty lists match all.
+    struct Entry: Equatable {
+        var router: DevicePath?
+        var networks: [Prefix] = []
+        var ipProtocol: UInt8?
+        var ports: [PortRange] = []
+        var verdict: Verdict
+    }
+
+    /// Others have no ports by which a host could tell machines apart, or are tunnels.
+    static let protocols = [IPProtocol.icmp, IPProtocol.tcp, IPProtocol.udp, IPProtocol.icmpv6, IPProtocol.sctp]
+    /// Addresses that mean something else on each host.
+    static let hostOnly =
+        networks("127.0.0.0/8", "169.254.0.0/16", "::1/128", "fe80::/10") + Transit.families.map(Transit.network)
+    /// Metadata services outside the link-local networks: of AWS, Google, Alibaba and Azure.
+    private static let providers = networks(
+        "fd00:ec2::/64", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")
+
+    private(set) var entries: [Entry] = []
+
+    package init() {}
+
+    /// - Parameters:
+    ///   - hosts: all hosts, this one too; `nil` if they aren't known yet.
+    ///   - crowding: routers beyond their share of tracked connections.
+    init(_ wishes: HostWishes, hosts: [Exposure]?, crowding: [DevicePath]) {
+        guard let hosts else {
+            entries = [Entry(verdict: .refused("it hasn't asked the other hosts for their addresses yet"))]
+            return
+        }
+        // Hosts have addresses that nobody knows, as behind NAT. So no destination is safe.
+        let tunnels = wishes.tunnelPorts.map { PortRange($0, $0) }
+        entries = [
+            Entry(ipProtocol: IPProtocol.udp, ports: tunnels, verdict: .refused("the port of the hosts' tunnels"))
+        ]
+        entries += crowding.map { Entry(router: $0, verdict: .refused("the router has too many connections")) }
+        for way in wishes.ways {
+            entries += way.reach.map {
+                Entry(
+                    router: way.router, networks: [$0.network], ipProtocol: $0.transport?.number,
+                    ports: $0.ports.sorted(), verdict: .allowed)
+            }
+        }
+        entries.append(
+            Entry(networks: Self.hostOnly + Self.providers, verdict: .refused("an address for the host alone")))
+        for host in hosts { addPublished(of: host) }
+        let addresses = wishes.tunnelAddresses.union(hosts.flatMap(\.addresses)).sorted().map { Prefix($0) }
+        if !addresses.isEmpty { entries.append(Entry(networks: addresses, verdict: .refused("an address of a host"))) }
+    }
+
+    private mutating func addPublished(of host: Exposure) {
+        let start = entries.count
+        for item in host.published {
+            let networks = host.addresses.filter(item.isAt).sorted().map { Prefix($0) }
+            if let same = entries[start...].firstIndex(where: {
+                $0.networks == networks && $0.ipProtocol == item.transport.number
+            }) {
+                entries[same].ports.append(item.ports)
+            } else if !networks.isEmpty {
+                entries.append(
+                    Entry(networks: networks, ipProtocol: item.transport.number, ports: [item.ports], verdict: .passes))
+            }
+        }
+    }
+
+    package func verdict(from router: DevicePath, to address: IPAddress, ipProtocol: UInt8, port: UInt16) -> Verdict {
+        guard Self.protocols.contains(ipProtocol) else { return .refused("neither TCP, UDP, SCTP nor ICMP") }
+        let entry = entries.first { entry in
+            entry.router ?? router == router && entry.ipProtocol ?? ipProtocol == ipProtocol
+                && (entry.networks.isEmpty || entry.networks.contains { $0.contains(address) })
+                && (entry.ports.isEmpty || entry.ports.contains { $0.contains(port) })
+        }
+        return entry?.verdict ?? .passes
+    }
+
+    private static func networks(_ texts: String...) -> [Prefix] { texts.compactMap { try? Prefix(parsing: $0) } }
+}

@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+import HostStack
+import Machines
+import Netlink
+import Topology
+import Wire
+
+/// The rules for attachments, ways out and published ports. A packet passes the chains in this order:
+///
+/// | chain | purpose |
+/// |---|---|
+/// | `early` | before reassembly and tracking: gives a packet of a way its zone, and its mark for others' checks of sources |
+/// | `admit` | ``ExitPolicy``, before any translation |
+/// | `inward`, `own_inward` | translate published ports, for other computers and for the host |
+/// | `late`, `own` | leave the mark only on packets for a way, which are routed by it |
+/// | `input`, `forward` | keep machines from the host and from the networks behind it |
+/// | `outward`, `own_outward` | translate sources |
+/// | `last` | clears the mark, or a tunnel's packet would be routed by it too |
+extension HostPlan {
+    private static let fromWay = "iifname \"\(WayNumber.prefix)*\""
+    private static let toWay = "oifname \"\(WayNumber.prefix)*\""
+    private static let wayMarks = "\(WayNumber.marks.lowerBound)-\(WayNumber.marks.upperBound)"
+    private static let isPublished = "ct mark \(WayNumber.attachedMark)-\(WayNumber.marks.upperBound)"
+    private static let isOutbound = "ct original zone \(WayNumber.zones.lowerBound)-\(WayNumber.zones.upperBound)"
+    private static let allowedMark = WayNumber.marks.upperBound + 1
+    private static let refusal = "reject with icmpx admin-prohibited"
+    /// Source ports for machines' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
+    /// those in between: a machine with such a port would speak for that server, and get its packets.
+    private static let sourcePorts = [10_000...29_999, 61_000...65_535]
+
+    /// Translations come just ahead of those of Docker and podman, whose networks a tenant's may overlap.
+    private static let hooks = [
+        "early": "filter hook prerouting priority -450", "admit": "filter hook prerouting priority -160",
+        "inward": "nat hook prerouting priority -101", "own_inward": "nat hook output priority -101",
+        "late": "filter hook prerouting priority 200", "own": "route hook output priority -140",
+        "input": "filter hook input priority 0", "forward": "filter hook forward priority 0",
+        "outward": "nat hook postrouting priority 99", "own_outward": "nat hook input priority 99",
+        "last": "filter hook postrouting priority 200",
+    ]
+
+    mutating func addPacketRules() {
+        // A mark without its route must not send packets for a machine to the host's network, nor the host's errors for it.
+        for chain in ["forward", "last"] {
+            append(chain, "meta mark \(Self.wayMarks) oifname != \"\(WayNumber.prefix)*\" drop")
+        }
+        for attachment in attachments { addRules(from: attachment) }
+        for attachment in attachments {
+            let to = "oifname \"\(attachment.leg.interface)\""
+            append("forward", "\(to) ct status dnat accept", "\(to) drop")
+            append("outward", "\(to) ct status dnat masquerade")
+        }
+        if !ways.isEmpty {
+            addSteering()
+            addAdmission()
+            addWayFilters()
+            addSourceTranslation()
+        }
+        addForwards()
+    }
+
+    /// Machines reach the attachment's own addresses, and nothing else of the host or behind it. Above all they can't send tunnel
+    /// packets, which would enter any tenant's network.
+    private mutating func addRules(from attachment: HostWishes.Attachment) {
+        let from = "iifname \"\(attachment.leg.interface)\""
+        dropLoopback(from)
+        append(
+            "input", "\(from) meta l4proto 47 drop", "\(from) udp dport \(set(wishes.tunnelPorts)) drop",
+            "\(from) ct direction reply accept",
+            "\(from) icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept")
+        for own in attachment.settings.addresses {
+            let ip = own.address.family.keyword
+            append("input", "\(from) \(ip) daddr \(own.address) accept")
+            // With any other source, the answers would go to a place of the sender's choice.
+            let isHairpin = "\(ip) saddr \(own.network) ct direction original ct original \(ip) daddr \(own.address)"
+            append("forward", "\(from) \(Self.isPublished) \(isHairpin) accept")
+        }
+        append("input", "\(from) drop")
+        append(
+            "forward", "\(from) ct status dnat ct direction reply ct mark != \(Self.wayMarks) accept", "\(from) drop")
+    }
+
+    /// `route_localnet` is on, for ports that are published on 127.0.0.1.
+    private mutating func dropLoopback(_ from: String) {
+        append("early", "\(from) ip saddr 127.0.0.0/8 drop", "\(from) ip daddr 127.0.0.0/8 drop")
+    }
+
+    private mutating func addSteering() {
+        let numbers = ways.map(\.number)
+        dropLoopback(Self.fromWay)
+        append(
+            "early",
+            "\(Self.fromWay) ct original zone set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.zone)" }))",
+            "\(Self.fromWay) meta mark set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.mark)" }))")
+        append("late", "\(Self.fromWay) meta mark set 0")
+        for chain in ["late", "own"] {
+            append(
+                chain,
+                "ct direction reply meta mark set ct original zone map \(set(numbers.map { "\($0.zone) : \($0.mark)" }))",
+                "ct direction original ct mark \(Self.wayMarks) meta mark set ct mark")
+        }
+        append("last", "\(Self.toWay) meta mark set 0")
+    }
+
+    private mutating func addAdmission() {
+        append("admit", "\(Self.fromWay) goto from_way")
+        append(
+            "from_way", "ct direction original ct state established,related accept",
+            // Answers have no zone, so a machine could make up one for another tenant's connection, or for the host's.
+            "ct direction reply iifname . ct mark \(set(ways.map { "\"\($0.number.interface)\" . \($0.number.mark)" })) accept",
+            "ct state != new drop", "fib saddr type local drop",
+            "meta l4proto != \(set(ExitPolicy.protocols)) \(Self.refusal)",
+            "goto exit_policy")
+        for entry in policy.entries {
+            let way = ways.first { $0.way.router == entry.router }
+            if entry.router != nil, way == nil { continue }
+            var words = way.map { ["iifname \"\($0.number.interface)\""] } ?? []
+            if let number = entry.ipProtocol { words.append("meta l4proto \(number)") }
+            if !entry.ports.isEmpty { words.append("th dport \(set(entry.ports))") }
+            switch entry.verdict {
+            case .allowed: words.append("ct mark set \(Self.allowedMark) accept")
+            case .passes: words.append("accept")
+            case .refused: words.append(Self.refusal)
+            }
+            let rule = words.joined(separator: " ")
+            if entry.networks.isEmpty { append("exit_policy", rule) }
+            for family in Transit.families {
+                let networks = entry.networks.filter { $0.family == family }
+                if !networks.isEmpty { append("exit_policy", "\(family.keyword) daddr \(set(networks)) \(rule)") }
+            }
+        }
+        append("exit_policy", "fib daddr type { local, broadcast, multicast, anycast } drop")
+    }
+
+    private mutating func addWayFilters() {
+        let from = Self.fromWay
+        let exits = state.links.filter { link in state.exits.values.contains { $0.contains(link.name) } }.map(\.index)
+        append("input", "meta mark \(Self.wayMarks) drop")
+        append("forward", "\(Self.toWay) meta mark \(Self.wayMarks) accept", "\(Self.toWay) drop")
+        // The policy hasn't seen a destination that another program has translated, as kube-proxy does.
+        if !exits.isEmpty { append("forward", "\(from) ct status & dnat == 0 oif \(set(exits)) accept") }
+        for chain in ["input", "forward"] {
+            append(
+                chain, "\(from) ct direction reply accept", "\(from) ct mark \(Self.allowedMark) accept",
+                "\(from) \(Self.refusal)")
+        }
+        // Answers to such a port would take tunnel packets away from the host.
+        append("last", "\(Self.isOutbound) ct direction original udp sport \(set(wishes.tunnelPorts)) drop")
+    }
+
+    private mutating func addSourceTranslation() {
+        for (way, number) in ways {
+            for family in Transit.families where !way.inside.contains(.all(family)) {
+                let targets = (localTargets[number.mark] ?? []).filter { $0.family == family }.sorted()
+                let networks = Set(way.inside + ExitPolicy.hostOnly).filter { $0.family == family }
+                let inside = networks.filter { own in !networks.contains { $0.length < own.length && $0.overlaps(own) }
+                }.sorted()
+                if targets.isEmpty { continue }
+                // The client keeps its address. Translating it to itself keeps later chains from masquerading it.
+                let ip = family.keyword
+                append(
+                    "outward",
+                    "oifname \"\(number.interface)\" \(ip) daddr \(set(targets)) \(ip) saddr != \(set(inside)) iif != 0 "
+                        + "ct original zone 0 snat \(ip) to \(ip) saddr")
+            }
+        }
+        for own in wishes.transit {
+            append("outward", "\(Self.toWay) snat \(own.family.keyword) to \(own)")
+            append("own_outward", "\(Self.fromWay) snat \(own.family.keyword) to \(Transit.router(own.family))")
+        }
+        for number in PublishedPort.Transport.allCases.map(\.number) {
+            let ports = freeSourcePorts(number)
+            append(
+                "outward",
+                "\(Self.isOutbound) meta l4proto \(number) masquerade to :\(ports.lowerBound)-\(ports.upperBound)")
+        }
+        append("outward", "\(Self.isOutbound) masquerade")
+    }
+
+    /// The longest run of source ports that aren't published.
+    private func freeSourcePorts(_ ipProtocol: UInt8) -> ClosedRange<Int> {
+        let published = network.forwards.filter { $0.ipProtocol == ipProtocol }.map(\.ports).sorted {
+            $0.lowerBound < $1.lowerBound
+        }
+        var runs: [ClosedRange<Int>] = []
+        for range in Self.sourcePorts {
+            var first = range.lowerBound
+            for taken in published where taken.upperBound >= first && taken.lowerBound <= range.upperBound {
+                if taken.lowerBound > first { runs.append(first...Int(taken.lowerBound) - 1) }
+                first = Int(taken.upperBound) + 1
+            }
+            if first <= range.upperBound { runs.append(first...range.upperBound) }
+        }
+        return runs.filter { $0.count >= 1000 }.max { $0.count < $1.count } ?? Self.sourcePorts[0]
+    }
+
+    private mutating func addForwards() {
+        append("inward", "ip daddr 127.0.0.0/8 return", "fib daddr type local jump published")
+        append("own_inward", "fib daddr type local jump published")
+        append("published", "ip6 daddr { ::1, fe80::/10 } return")
+        for forward in network.forwards {
+            let family = forward.target.family
+            let ports = PortRange(forward.ports.lowerBound, forward.ports.upperBound)
+            var words = [forward.address.map { "\(family.keyword) daddr \($0)" } ?? "meta nfproto \(family)"]
+            words.append("meta l4proto \(forward.ipProtocol) th dport \(ports)")
+            if !forward.except.isEmpty { words.append("th dport != \(set(forward.except))") }
+            words.append("ct mark set \(forward.mark)")
+            if forward.mark != WayNumber.attachedMark { words.append("meta mark set \(forward.mark)") }
+            words.append("dnat \(family.keyword) to " + (family == .ipv4 ? "\(forward.target)" : "[\(forward.target)]"))
+            if ports.first == ports.last {
+                words.append(": \(forward.targetPort)")
+            } else if ports.first != forward.targetPort {
+                let name = "ports_\(ports.first)_\(ports.last)_to_\(forward.targetPort)"
+                network.rules.packets.shifts[name] = RuleSet.Shift(forward.ports, to: forward.targetPort)
+                words.append(": th dport map @\(name)")
+            }
+            append("published", words.joined(separator: " "))
+        }
+    }
+
+    /// A host that forwards only for the node's sake doesn't become a router for its neighbors.
+    mutating func keepCardsApart() {
+        let exits = Set(state.exits.values.joined())
+        let cards = state.links.filter { $0.isCard || exits.contains($0.name) }
+        for family in Transit.families where !state.routes.contains(family) {
+            guard network.forwarding.contains(family) || state.forwards.contains(family) else { continue }
+            for card in cards {
+                // A bridge's own frames may pass this chain too (br_netfilter).
+                let others = cards.filter { $0 != card || card.kind != "bridge" }.map(\.index)
+                if !others.isEmpty {
+                    append("forward", "meta nfproto \(family) iif \(card.index) oif \(set(others)) drop")
+                }
+            }
+        }
+    }
+
+    private mutating func append(_ chain: String, _ rules: String...) {
+        network.rules.packets.chains[chain, default: RuleSet.Chain(Self.hooks[chain], [])].rules += rules
+    }
+
+    /// A set in a rule. It must not be empty.
+    func set(_ items: [some CustomStringConvertible]) -> String {
+        "{ \(items.map(\.description).joined(separator: ", ")) }"
+    }
+}
+
+extension AddressFamily {
+    fileprivate var keyword: String { self == .ipv4 ? "ip" : "ip6" }
+}

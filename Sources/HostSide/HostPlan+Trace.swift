@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+import HostStack
+import Netlink
+import Topology
+import Wire
+
+extension HostPlan {
+    /// The host's part in a new connection that a router sends it, in words.
+    ///
+    /// - Parameter links: indexes of the links by which the host routes its destination.
+    package func follow(_ key: FlowKey, from router: DevicePath, by links: [Int32]) -> (text: String, isDropped: Bool) {
+        let destination = key.ipDestination
+        let port = key.destinationPort
+        let own = Set(state.addresses.values.joined().map(\.address))
+        if own.contains(key.ipSource) { return ("the source \(key.ipSource) is an address of the host", true) }
+        let verdict = policy.verdict(from: router, to: destination, ipProtocol: key.ipProtocol, port: port)
+        if case .refused(let reason) = verdict { return ("refused by the host: \(reason)", true) }
+        if own.contains(destination) {
+            let forward = network.forwards.first { $0.takes(destination, ipProtocol: key.ipProtocol, port: port) }
+            return (
+                forward.map { "published: on to \($0.target) port \($0.targetPort(of: port))" }
+                    ?? "to the host itself, by reach", false
+            )
+        }
+        guard let card = state.links.first(where: { links.contains($0.index) })?.name else {
+            return ("the host has no route to \(destination)", true)
+        }
+        guard verdict == .allowed || state.exits.values.contains(where: { $0.contains(card) }) else {
+            return ("refused by the host: behind \(card), which has no default route", true)
+        }
+        return ("leaves by \(card), with the host's address there", false)
+    }
+}

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+import Machines
+import Topology
+import Wire
+
+/// The parts of a topology that concern one host's own network.
+package struct HostWishes: Sendable, Equatable {
+    struct Attachment: Equatable {
+        var bridge: DevicePath
+        var settings: GuestSettings
+        var leg: HostLeg { HostLeg(bridge) }
+    }
+
+    struct Way: Equatable {
+        var router: DevicePath
+        var families: Set<AddressFamily>
+        var reach: [Reach]
+        /// Destinations that the router may send elsewhere than to the host.
+        var inside: [Prefix]
+        var bound: String { HostInterface.name(outsideOf: router) }
+    }
+
+    struct SharedCard: Equatable {
+        var name: String
+        var port: PortPath
+        /// MACs of the bridge's routers. Those of machines are learned.
+        var routers: [MACAddress]
+    }
+
+    /// Published ports of one machine or pool.
+    struct Entrance: Equatable {
+        /// The port or the router that has the setting.
+        var owner: String
+        var ports: [PublishedPort]
+        /// The bound end of the pair that leads there.
+        var pair: String
+        var targets: [IPAddress]
+        /// The machine, if it may have leased its addresses.
+        var machine: PortPath?
+        /// Whether the machine is on this host, so that its answers come here whoever the client is.
+        var isLocal: Bool
+        /// Whether the runtime has bound the ports, so that no server of the host can have them.
+        var isReserved = false
+    }
+
+    var attachments: [Attachment] = []
+    var ways: [Way] = []
+    var cards: [SharedCard] = []
+    var entrances: [Entrance] = []
+    /// Containers whose published ports none of their networks leads to.
+    var unreachable: [PortPath] = []
+    /// See `Transit`.
+    var transit: [IPAddress] = []
+    var outsideMTU = 0
+    /// UDP ports at which any host takes tunnel packets, and the addresses that the topology has for that.
+    var tunnelPorts: [UInt16] = []
+    var tunnelAddresses: Set<IPAddress> = []
+
+    /// Beginnings of the names of all pairs' bound ends.
+    package static let prefixes = [HostLeg.prefix, HostInterface.outsidePrefix, HostInterface.sharingPrefix]
+
+    package var isEmpty: Bool { attachments.isEmpty && ways.isEmpty && cards.isEmpty && unreachable.isEmpty }
+    /// The ports whose leases ``HostSurroundings`` needs.
+    package var machines: [PortPath] { entrances.compactMap(\.machine) }
+    /// The ports whose listeners it needs.
+    package var contestedPorts: [PublishedPort] { entrances.filter { !$0.isReserved }.flatMap(\.ports) }
+
+    package init(_ topology: Topology, host: String) {
+        let ports = topology.ports(on: host, where: \.concernsHost)
+        for port in ports {
+            if HostLeg(port) != nil {
+                attachments.append(
+                    Attachment(bridge: port.path.device, settings: GuestSettings(of: port, on: host, in: topology)))
+            } else if let card = port.card {
+                let linked = topology.ports.linked(of: port.path.device).compactMap {
+                    $0.peer.flatMap { topology.ports[$0] }
+                }
+                cards.append(
+                    SharedCard(name: card, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits }))
+            }
+        }
+        for router in topology.forwards(host) ? topology.outsideRouters : [] { add(router, topology, host) }
+        addContainers(ports.filter { !$0.published.isEmpty }, topology)
+        if isEmpty { return }
+        let ends = topology.ports.vxlans.compactMap { topology.ports[$0]?.vxlan }
+        tunnelPorts = Set(ends.map(\.port) + [VXLAN.port]).sorted()
+        tunnelAddresses = Set(topology.hosts.values.flatMap(\.tunnelAddresses.values))
+        transit = Transit.hosts(topology.hosts.keys)[host] ?? []
+        outsideMTU = topology.outsideMTU
+    }
+
+    private mutating func add(_ router: Router, _ topology: Topology, _ host: String) {
+        let networks = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses).map(\.network)
+        let known =
+            networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
+        let isKnown = router.bgp == nil && known.count <= Outside.mostEntries
+        let way = Way(
+            router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
+            inside: isKnown ? known : Transit.families.map(Prefix.all))
+        ways.append(way)
+        let pools = topology.publishedAddresses(of: router)
+        for publication in router.publications where publication.isOn(host) {
+            let path = publication.machine(behind: router.path)
+            let machine = path.flatMap { topology.ports[$0] }
+            entrances.append(
+                Entrance(
+                    owner: "\(router.path)", ports: [publication.published], pair: way.bound,
+                    targets: machine?.addresses.map(\.address)
+                        ?? pools.filter { $0.pool == publication.pool }.map(\.address),
+                    machine: path,
+                    isLocal: machine?.host == host
+                        && topology.outsideRouter(of: machine?.path.device ?? router.path)?.path == router.path))
+        }
+    }
+
+    /// Each network of a container is told its ports. The oldest one that can publishes them: it has the default route.
+    private mutating func addContainers(_ ports: [Port], _ topology: Topology) {
+        let containers = Dictionary(grouping: ports.sorted { $0.tunnelKey < $1.tunnelKey }) {
+            $0.container ?? "\($0.path)"
+        }
+        for own in containers.values.sorted(by: { $0[0].tunnelKey < $1[0].tunnelKey }) {
+            if let entrance = own.compactMap({ entrance(to: $0, topology) }).first {
+                entrances.append(entrance)
+            } else {
+                unreachable.append(own[0].path)
+            }
+        }
+    }
+
+    private func entrance(to port: Port, _ topology: Topology) -> Entrance? {
+        var targets = port.addresses.map(\.address)
+        let attachment = attachments.first { $0.bridge == port.path.device }
+        if let own = attachment?.settings.addresses {
+            // Tenants may change addresses, and the host routes others than these elsewhere.
+            targets.removeAll { target in !own.contains { $0.network.contains(target) } }
+        }
+        let router = topology.outsideRouter(of: port.path.device)?.path
+        guard let pair = attachment?.leg.boundInterface ?? ways.first(where: { $0.router == router })?.bound else {
+            return nil
+        }
+        return Entrance(
+            owner: "\(port.path)", ports: port.published.joinedToRanges, pair: pair, targets: targets, isLocal: true,
+            isReserved: port.owner == "podman")
+    }
+}

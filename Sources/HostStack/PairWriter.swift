@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+import Linux
+import Netlink
+import Wire
+
+extension RouteNetlink {
+    /// Makes a veth pair whose first end has no part in the host's own network.
+    ///
+    /// - Parameter namespace: that of the second end; `nil`: this thread's.
+    package func addBoundVeth(
+        _ name: String, peer: String, in namespace: NetworkNamespace? = nil, mtu: Int = 1500, mac: MACAddress? = nil
+    ) throws {
+        let namespace = try namespace ?? .open("/proc/thread-self/ns/net")
+        try withExtendedLifetime(namespace) {
+            try addVeth(name, mtu: mtu, peer: peer, peerNamespace: namespace.descriptor.number, peerMAC: mac)
+        }
+        setSysctl("net/ipv6/conf/\(name)/disable_ipv6", "1")
+        // On an interface without addresses this drops all IPv4, also after its port was deleted.
+        setSysctl("net/ipv4/conf/\(name)/rp_filter", "1")
+    }
+}
+
+/// Gives an existing pair the settings that it lacks.
+struct PairWriter {
+    let pair: HostNetwork.Pair
+    let state: HostState
+    let route: RouteNetlink
+
+    /// Returns whether its state, an address or a route was wrong. Sysctls don't count: udev sets some on each new link.
+    ///
+    /// - Parameter isKnown: whether the pair had these settings after the last call.
+    func write(isKnown: Bool) throws -> Bool {
+        for (key, value) in pair.sysctls {
+            let name = "net/\(key.prefix { $0 != "/" })/conf/\(pair.name)\(key.drop { $0 != "/" })"
+            if sysctlValue(name) ?? value != value { setSysctl(name, value) }
+        }
+        return try [writeRedirection(isKnown: isKnown), writeLink(), writeAddresses(), writeRoutes()].contains(true)
+    }
+
+    private func writeLink() throws -> Bool {
+        let link = state.link(pair.name)
+        var steps: [() throws -> Void] = []
+        if let mac = pair.mac, link?.mac != mac { steps.append { try route.setMAC(pair.name, mac) } }
+        for name in [pair.bound, pair.name] where state.link(name)?.mtu != UInt32(pair.mtu) {
+            steps.append { try route.setMTU(name, pair.mtu) }
+        }
+        for (flag, isOn) in [(RouteNetlink.Link.Flag.noARP, !pair.gateways.isEmpty), (.up, pair.isUp)]
+        where link?.has(flag) != isOn {
+            steps.append { try route.setFlag(flag.rawValue, isOn, of: pair.name) }
+        }
+        if state.link(pair.bound)?.has(.up) != true { steps.append { try route.setUp(pair.bound) } }
+        for step in steps { try step() }
+        return !steps.isEmpty
+    }
+
+    private func writeAddresses() throws -> Bool {
+        let present = (state.addresses[pair.name] ?? []).filter { $0.address.v6?.isLinkLocal != true }
+        for address in present where !pair.addresses.contains(address) {
+            try route.removeAddress(address, from: pair.name)
+        }
+        for address in pair.addresses where !present.contains(address) {
+            try route.addAddress(address, to: pair.name, isLinkScoped: !pair.gateways.isEmpty)
+        }
+        return Set(present) != Set(pair.addresses)
+    }
+
+    private func writeRoutes() throws -> Bool {
+        guard let way = WayNumber(interface: pair.name) else { return false }
+        let index = try route.index(of: pair.name)
+        // One lookup tries both the rule and the route.
+        let missing = pair.gateways.filter { route.route(to: $0, mark: way.mark)?.links != [index] }
+        for gateway in missing { try route.steer(mark: way.mark, to: gateway, on: pair.name) }
+        return !missing.isEmpty
+    }
+
+    private func writeRedirection(isKnown: Bool) throws -> Bool {
+        guard let card = pair.card else { return false }
+        let control = try TrafficControl()
+        let index = try route.index(of: pair.name)
+        let holder = try control.holders()[index] ?? control.addHolder(to: index)
+        if isKnown, try control.filters(of: index, holder).hasOthers { return false }
+        try control.redirect(mark: HostNetwork.sharingMark, sentBy: index, into: card)
+        return true
+    }
+}

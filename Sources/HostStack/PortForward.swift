@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+import Netlink
+import Wire
+
+/// Ports of the host's addresses of one family that are translated to those of a machine.
+package struct PortForward: Sendable, Equatable {
+    package var ipProtocol: UInt8
+    /// `nil`: all addresses of the target's family.
+    package var address: IPAddress?
+    package var ports: ClosedRange<UInt16>
+    /// Ports among these that servers of the host keep, in order.
+    package var except: [UInt16] = []
+    package var target: IPAddress
+    /// The machine's port for the first of ``ports``.
+    package var targetPort: UInt16
+    /// See ``WayNumber``.
+    package var mark: UInt32
+
+    package init(
+        ipProtocol: UInt8, address: IPAddress?, ports: ClosedRange<UInt16>, target: IPAddress, targetPort: UInt16,
+        mark: UInt32
+    ) {
+        self.ipProtocol = ipProtocol
+        self.address = address
+        self.ports = ports
+        self.target = target
+        self.targetPort = targetPort
+        self.mark = mark
+    }
+
+    package func targetPort(of port: UInt16) -> UInt16 { port &- ports.lowerBound &+ targetPort }
+
+    package func takes(_ destination: IPAddress?, ipProtocol: UInt8, port: UInt16) -> Bool {
+        self.ipProtocol == ipProtocol && ports.contains(port) && !except.contains(port)
+            && destination?.family == target.family && address ?? destination == destination
+    }
+}
+
+extension TrackedConnection {
+    /// Whether a new connection with the same headers would go elsewhere. A steady sender would keep the old entry for ever.
+    package func contradicts(_ forwards: [PortForward], hostAddresses: Set<IPAddress>) -> Bool {
+        let isOurs = mark == WayNumber.attachedMark || WayNumber.marks.contains(mark)
+        // A TCP connection with the host itself ends by itself.
+        guard
+            isOurs || original.ipProtocol != IPProtocol.tcp && original.destination.map(hostAddresses.contains) == true
+        else { return false }
+        let forward = forwards.first {
+            $0.takes(original.destination, ipProtocol: original.ipProtocol, port: original.destinationPort)
+        }
+        guard let forward else { return isOurs }
+        return mark != forward.mark || reply.source != forward.target
+            || reply.sourcePort != forward.targetPort(of: original.destinationPort)
+    }
+}

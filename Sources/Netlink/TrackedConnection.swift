@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+import Glibc
+import Linux
+import Wire
+
+/// An entry of the kernel's connection tracking (linux/netfilter/nfnetlink_conntrack.h).
+package struct TrackedConnection: Sendable {
+    /// The headers of one direction.
+    package struct Tuple: Sendable {
+        package var source: IPAddress?
+        package var destination: IPAddress?
+        package var ipProtocol: UInt8 = 0
+        package var sourcePort: UInt16 = 0
+        package var destinationPort: UInt16 = 0
+        package var zone: UInt16 = 0
+    }
+
+    package var original = Tuple()
+    package var reply = Tuple()
+    package var mark: UInt32 = 0
+
+    private static let get: UInt16 = 1 << 8 | 1
+    private static let delete: UInt16 = 1 << 8 | 2
+    private static let nested: UInt16 = 0x8000
+    private static let headerBytes = 4
+
+    /// `CTA_*`.
+    private enum Attribute: UInt16 {
+        case original = 1
+        case reply = 2
+        case mark = 8
+        case id = 12
+        case zone = 18
+    }
+
+    package init() {}
+
+    /// Deletes entries in this thread's network namespace. The next packet of each is translated anew.
+    package static func forget(where isStale: (TrackedConnection) -> Bool) throws {
+        let socket = try NetlinkSocket(protocol: 12)  // NETLINK_NETFILTER
+        var deletions: [NetlinkMessage] = []
+        try socket.walk(message(get, family: 0), "list tracked connections") { reader in
+            guard let connection = TrackedConnection(reader), isStale(connection) else { return }
+            deletions.append(deletion(of: reader))
+        }
+        for var deletion in deletions {
+            do { try socket.request(&deletion, "delete a tracked connection") } catch let error as SystemError
+                where error.code == ENOENT
+            {}
+        }
+    }
+
+    package static func countsByZone() throws -> [UInt16: Int] {
+        var counts: [UInt16: Int] = [:]
+        try NetlinkSocket(protocol: 12).walk(message(get, family: 0), "list tracked connections") { reader in
+            if let connection = TrackedConnection(reader) { counts[connection.original.zone, default: 0] += 1 }
+        }
+        return counts
+    }
+
+    /// `nil` without a tuple: a deletion without one would flush the table.
+    package init?(_ reader: NetlinkReader) {
+        reader.forEachAttribute(from: Self.headerBytes) { type, value in
+            switch Attribute(rawValue: type) {
+            case .original: original = Tuple(value)
+            case .reply: reply = Tuple(value)
+            case .mark: mark = UInt32(bigEndian: value.number() ?? 0)
+            default: break
+            }
+        }
+        if original.source == nil { return nil }
+    }
+
+    private static func deletion(of entry: NetlinkReader) -> NetlinkMessage {
+        var request = message(delete, family: entry.payload[0])
+        entry.forEachAttribute(from: headerBytes) { type, value in
+            switch Attribute(rawValue: type) {
+            case .original: request.attribute(type | nested, bytes: value)
+            case .id, .zone: request.attribute(type, bytes: value)
+            default: break
+            }
+        }
+        return request
+    }
+
+    private static func message(_ type: UInt16, family: UInt8) -> NetlinkMessage {
+        var message = NetlinkMessage(type: type)
+        message.append((family, UInt8(0), UInt16(0)))
+        return message
+    }
+}
+
+extension TrackedConnection.Tuple {
+    fileprivate init(_ bytes: UnsafeRawBufferPointer) {
+        NetlinkReader.forEachAttribute(bytes) { part, inner in
+            if part == 3 { zone = UInt16(bigEndian: inner.number() ?? 0) }  // CTA_TUPLE_ZONE
+            NetlinkReader.forEachAttribute(inner) { type, value in
+                // CTA_TUPLE_IP with CTA_IP_*, and CTA_TUPLE_PROTO with CTA_PROTO_*.
+                switch (part, type) {
+                case (1, 1): source = IPAddress(bytes: value, .ipv4)
+                case (1, 2): destination = IPAddress(bytes: value, .ipv4)
+                case (1, 3): source = IPAddress(bytes: value, .ipv6)
+                case (1, 4): destination = IPAddress(bytes: value, .ipv6)
+                case (2, 1): ipProtocol = value.number() ?? 0
+                case (2, 2): sourcePort = UInt16(bigEndian: value.number() ?? 0)
+                case (2, 3): destinationPort = UInt16(bigEndian: value.number() ?? 0)
+                default: break
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+import HostSide
+import HostStack
+import Machines
+import Store
+
+extension HostPlan {
+    static let alarmKinds: [Alarm.Kind] = [.legs, .outside, .published, .firewall]
+
+    /// The alarms about all that the plan leaves out, or that couldn't be applied.
+    func alarms(after outcome: HostReconciler.Outcome) -> [Alarm] {
+        var alarms = shortfalls.map { Alarm(Self.kind(of: $0.subject), about: $0.subject, $0.cause, remedy: $0.remedy) }
+        let remedy = "mend that; the node keeps trying"
+        for (pair, reason) in outcome.failures {
+            alarms.append(
+                Alarm(
+                    Self.kind(of: pair), about: pair, "\(purposes[pair] ?? pair) doesn't work: \(reason)",
+                    remedy: remedy))
+        }
+        if let reason = outcome.failure {
+            let cause =
+                "the host's attachments, ways out and published ports can't be set: \(printable(reason, limit: 400))"
+            alarms.append(Alarm(.legs, cause, remedy: remedy))
+        }
+        for firewall in outcome.firewalls {
+            let commands = firewall.commands.map { $0.joined(separator: " ") }.joined(separator: "; ")
+            let cause =
+                "\(firewall.kind.rawValue) drops packets between machines and the outside, in table \(firewall.table)"
+            alarms.append(Alarm(.firewall, about: firewall.table, cause, remedy: commands))
+        }
+        return alarms
+    }
+
+    private static func kind(of subject: String) -> Alarm.Kind {
+        subject.contains("/") ? .published : subject.hasPrefix(HostLeg.prefix) ? .legs : .outside
+    }
+}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+import Consensus
+import Fields
+import Founding
+import HostSide
+import Linux
+import Machines
+import Store
+import Synchronization
+import Topology
+import Wire
+
+/// The addresses and published ports of the other hosts, which ways out depend on. A host whose node is stopped still has its
+/// services, so addresses are kept on disk.
+final class OtherHosts: Sendable {
+    private let context: NodeContext
+    /// By name; `nil` until all nodes were asked once.
+    private let known: Mutex<[String: Exposure]?>
+
+    init(_ context: NodeContext) {
+        self.context = context
+        let text = shortText(of: context.configuration.directory.hostAddressesFile, atMost: 4 << 20)
+        known = Mutex(
+            text.flatMap { text in
+                DroppedErrors.attempt("the addresses of other hosts are learned again") {
+                    try Value(json: Array(text.utf8)).members.reduce(into: [:]) {
+                        $0[$1.key] = try Exposure(checking: $1.value, as: $1.key)
+                    }
+                }
+            })
+    }
+
+    /// Whether ways out may open.
+    var areKnown: Bool { known.withLock { $0 != nil } }
+
+    var all: [Exposure] {
+        let known = known.withLock { $0 } ?? [:]
+        return context.replica.state.nodes.values.sorted { $0.name < $1.name }.map { node in
+            var exposure = known[node.name] ?? .blank
+            if let address = splitAddress(node.peerAddress).flatMap({ IPAddress($0.host) }) {
+                exposure.addresses.insert(address)
+            }
+            return exposure
+        }
+    }
+
+    func ask() async {
+        let nodes = context.replica.state.nodes
+        let answers = await context.askOthers(nodes.keys, .exposure, seconds: 1)
+        let before = known.withLock { $0 }
+        var now: [String: Exposure] = [:]
+        for node in nodes.values {
+            let answer = answers[node.id].flatMap { bytes in
+                DroppedErrors.attempt("machines may reach new addresses of a host") {
+                    try Exposure(checking: Value(json: bytes), as: node.name)
+                }
+            }
+            now[node.name] = answer ?? before?[node.name]
+        }
+        known.withLock { $0 = now }
+        if now == before { return }
+        let bytes = Value(.object(now.map { Value.Member($0.key, $0.value.value(.api)) })).json
+        context.fileThread.add { [file = context.configuration.directory.hostAddressesFile] in
+            DroppedErrors.attempt("the addresses of other hosts aren't kept") { try Files.replace(file, bytes) }
+        }
+    }
+}

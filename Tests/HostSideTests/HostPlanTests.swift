@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import HostSide
+import HostStack
+import Machines
+import Netlink
+import TestSupport
+import Testing
+import Topology
+import Wire
+
+@Suite struct HostPlanTests {
+    private var topology: Topology
+    private var state = HostState()
+
+    init() throws {
+        topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                bridges:
+                  inner: { subnet: 10.0.0.0/24 }
+                  web: { subnet: 10.0.1.0/24 }
+                routers:
+                  first: { outside: hosts }
+                  second: { links: [{ bridge: web }], outside: hosts }
+            """)
+        state.addresses["eth0"] = [try InterfaceAddress(parsing: "192.0.2.1/24")]
+    }
+
+    private var plan: HostPlan { HostPlan(HostWishes(topology, host: "h1"), in: HostSurroundings(state)) }
+
+    @discardableResult
+    private mutating func connect(_ interface: String, _ fields: Value) throws -> Port {
+        var edit = TopologyEdit(topology)
+        let request = try InterfaceRequest(checking: fields, as: "test")
+        let port = try edit.connect(HostInterface(host: "h1", interface: interface), request) { _ in true }
+        topology = edit.topology
+        TunnelKeys.assign(&topology)
+        return port
+    }
+
+    @Test(arguments: [("t/inner", "192.0.2.2/24"), ("t/web", "192.0.2.1/24"), ("t/web", "127.0.0.2/8")])
+    mutating func `a tenant can't point a published port at a host`(_ bridge: String, _ address: String) throws {
+        try connect(
+            HostLeg(DevicePath(tenant: "t", name: "inner")).boundInterface, ["bridge": "t/inner", "owner": "attach"])
+        let port = try connect("c1", ["bridge": .string(bridge), "published": [["port": "8080", "target": "80"]]])
+        #expect(plan.network.forwards.map(\.target) == port.addresses.map(\.address))
+        topology.ports[port.path]?.addresses = [try InterfaceAddress(parsing: address)]
+        #expect(plan.network.forwards.isEmpty && plan.shortfalls.contains { $0.subject == "\(port.path)" })
+    }
+
+    @Test mutating func `a way keeps the number of its interface`() {
+        var bound = RouteNetlink.Link(
+            index: 7, name: HostInterface.name(outsideOf: DevicePath(tenant: "t", name: "second")))
+        bound.lower = 8
+        state.links = [bound, RouteNetlink.Link(index: 8, name: "sel-way1")]
+        #expect(plan.network.pairs.map(\.name) == ["sel-way2", "sel-way1"])
+    }
+
+    @Test mutating func `a large map is written once`() throws {
+        try connect("c1", ["bridge": "t/web", "published": [["port": "20000", "target": "30000", "count": "16384"]]])
+        let before = plan.network.rules
+        try connect("c2", ["bridge": "t/web", "published": [["port": "8080", "target": "80"]]])
+        #expect(before.script(after: nil).contains("36383 : 46383") && before.script(after: before).isEmpty)
+        #expect((1..<2000).contains(plan.network.rules.script(after: before).utf8.count))
+    }
+
+    @Test mutating func `machines get no source port that is published`() throws {
+        try connect(
+            "c1",
+            ["bridge": "t/web", "published": [["protocol": "udp", "port": "9000", "target": "9000", "count": "3000"]]])
+        #expect(plan.network.rules.script(after: nil).contains("meta l4proto 17 masquerade to :12000-29999"))
+    }
+
+    @Test(
+        arguments: [
+            ("drop", [], Firewall.Kind.docker), ("accept", [], nil), ("drop", ["iifname", "oifname"], nil),
+            ("accept", ["reject", "iifname", "oifname"], .iptables),
+        ] as [(String, [String], Firewall.Kind?)])
+    func `only rules that packets reach open a firewall`(_ policy: String, _ words: [String], _ kind: Firewall.Kind?) {
+        let rules = words.map { $0 == "reject" ? "\t\tcounter reject\n" : "\t\t\($0) \"sel-way*\" counter accept\n" }
+        let chain =
+            "\tchain FORWARD {\n\t\ttype filter hook forward priority filter; policy \(policy);\n\(rules.joined())\t}\n"
+        let listing = RuleListing("table ip filter {\n\tchain DOCKER-USER {\n\t}\n\(chain)}\n")
+        #expect(Firewall.all(in: listing, families: [.ipv4]).first?.kind == kind)
+    }
+
+    @Test func `joined ranges have the same ports`() {
+        var random = SeededRandom(seed: SeededRandom.seed)
+        let singles = (UInt16(65_000)...65_535).filter { _ in random.next() % 20 > 0 }.map { port in
+            PublishedPort(
+                random.next() % 20 > 0 ? .udp : .tcp, ports: PortRange(port, port),
+                target: random.next() % 20 > 0 ? port : 80)
+        }
+        let ranges = singles.shuffled(using: &random).joinedToRanges
+        #expect(ranges.singlePorts == singles && ranges.count < singles.count / 2, "SELVAGE_SEED=\(SeededRandom.seed)")
+    }
+
+    @Test(arguments: [
+        ("", ["10.0.1.128-10.0.1.254"]), ("assign: 10.0.1.100-10.0.1.254,", ["10.0.1.2-10.0.1.99"]),
+        ("assign: [10.0.1.50-10.0.1.59, 10.0.1.1-10.0.1.9],", ["10.0.1.10-10.0.1.49", "10.0.1.60-10.0.1.254"]),
+    ]) func `DHCP leases what containers don't get`(_ assign: String, _ ranges: [String]) throws {
+        let topology = try draw(
+            """
+            tenants:
+              t:
+                bridges: { b: { subnet: 10.0.1.0/24, \(assign) dhcp: true } }
+                routers: { gw: { links: [{ bridge: b }], outside: hosts } }
+            """)
+        let bridge = try topology.bridge(named: "t/b")
+        let leased = topology.withOutsideDefaults(bridge).dhcp[0].ranges
+        #expect(leased.map(\.description) == ranges)
+        for number in 0..<50 {
+            let given = try AddressPool(of: bridge, in: topology).addresses(for: "c\(number)")[0].address
+            #expect(!leased.contains { $0.contains(given) })
+        }
+    }
+}
