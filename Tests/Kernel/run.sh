@@ -43,7 +43,7 @@ export DATAPATH=kernel
 if [ -n "$depth" ]; then
     STEPS=33 run bash ../Lab/boundary.sh "$SELVAGE"
     for _ in 1 2 3 4 5 6; do
-        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" $((RANDOM * 32768 + RANDOM)) --engine kernel --slowness 3
+        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" $((RANDOM * 32768 + RANDOM)) --engine kernel --slowness 3 --ways no
     done
     run bash two-hosts.sh gre
     run bash two-hosts.sh vxlan

@@ -9,6 +9,10 @@ VIRTUAL = "203.0.113.200"
 GATEWAYS = ("10.6.0.1", "fd00:6::1")
 # Each machine serves its neighbors on one port, and the pool on another.
 SERVICE, MEMBER = 8080, 8081
+# A server beyond the hosts' default routes, the router that leads there, and the port at which all hosts publish a machine.
+BEYOND = "100.65.0.1"
+WAY_OUT = "10.5.0.2"
+PUBLISHED = 9100
 
 
 @dataclass(frozen=True)
@@ -28,7 +32,7 @@ class Machine:
 class Talk:
     """A client that keeps opening connections to one address."""
 
-    # direct, snat, dnat, lan, vip or outside-vip
+    # direct, snat, dnat, lan, vip, outside-vip, or host: by a way out
     kind: str
     place: str
     address: str
@@ -36,13 +40,17 @@ class Talk:
     # The machine at the inner end, and for direct talks the one that answers.
     machine: Machine = None
     peer: Machine = None
+    # The host whose way out the talk takes.
+    host: str = None
 
     def __str__(self):
         return f"{self.place} to {self.address} port {self.port} ({self.kind})"
 
 
 class Layout:
-    def __init__(self, random, slowness):
+    def __init__(self, random, slowness, has_ways, shares_cards):
+        self.has_ways = has_ways
+        self.cable_key = "card" if shares_cards else "interface"
         self.hosts = [f"h{n + 1}" for n in range(random.choice([1, 2, 2, 2, 3, 3, 3, 3, 3, 4, 5]))]
         places = self.hosts * 2 if len(self.hosts) == 1 else self.hosts
         self.machines = [Machine(n + 1, host) for n, host in enumerate(places)]
@@ -72,10 +80,13 @@ class Layout:
             # Machines never call the desk: their frames would teach the switch where the router is.
             yield Talk("lan", "desk", machine.address(random.choice([4, 6])), SERVICE, machine)
         yield Talk("outside-vip", "outside", VIRTUAL, 80)
+        for machine, host in zip(self.machines, self.hosts) if self.has_ways else ():
+            yield Talk("host", machine.place, BEYOND, SERVICE, machine, host=host)
+            yield Talk("host", "outside", f"100.65.{host[1:]}.2", PUBLISHED, self.machines[0], host=host)
 
     def __str__(self):
         members = [machine.host for machine in self.members]
-        parts = {"uplinks": self.uplinks, "segment": self.segment, "members": members}
+        parts = {"uplinks": self.uplinks, f"segment by {self.cable_key}": self.segment, "members": members}
         return f"{len(self.hosts)} hosts, {self.tunnel}; " + "; ".join(f"{k} {','.join(v)}" for k, v in parts.items())
 
     def manifest(self):
@@ -88,7 +99,7 @@ class Layout:
                 },
                 "hall": {
                     "ports": {
-                        f"wall{n}": {"host": host, "interface": "lan0", "segment": "s"}
+                        f"wall{n}": {"host": host, self.cable_key: "lan0", "segment": "s"}
                         for n, host in enumerate(self.segment)
                     }
                 },
@@ -101,6 +112,12 @@ class Layout:
             },
             "routers": {"r": self._router()},
         }
+        if self.has_ways:
+            tenant["routers"]["way"] = {
+                "links": [{"bridge": "a", "address": f"{WAY_OUT}/24"}],
+                "outside": "hosts",
+                "publish": [{"port": PUBLISHED, "to": "a/m1", "target": SERVICE}],
+            }
         return json.dumps({"tunnel": self.tunnel, "tenants": {"t": tenant}, "lab": self._lab()}, indent=1)
 
     def _router(self):

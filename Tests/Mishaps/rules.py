@@ -37,8 +37,8 @@ class Judge:
 
     def must_succeed(self, talk, began):
         start, end = began - self.moving, began + self.run.timeout
-        # Traffic between two machines has no other host to move to, so other hosts' mishaps give it no time off.
-        if began < self.run.began or talk.kind != "direct" and self.is_moving(start, end):
+        # Traffic of given hosts has no other host to move to, so other hosts' mishaps give it no time off.
+        if began < self.run.began or talk.kind not in ("direct", "host") and self.is_moving(start, end):
             return False
         return self.at_worst(start, end).must_work(talk)
 

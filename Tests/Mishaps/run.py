@@ -11,7 +11,7 @@ import time
 
 import schedule
 from lab import Broken, Lab, wait_for
-from layout import GATEWAYS, Layout
+from layout import BEYOND, GATEWAYS, WAY_OUT, Layout
 from observers import Clients, Reader, RouteLog, Writer
 from rules import Judge
 
@@ -21,15 +21,16 @@ CRASH = re.compile(r"Fatal error|Signal \d+: |ended with status (13[2-69]|159)\b
 
 
 class Run:
-    def __init__(self, binary, seed, slowness):
+    def __init__(self, binary, seed, slowness, has_ways):
         """`slowness` stretches all times, for a computer that is so many times slower."""
         self.seed = seed
         self.slowness = slowness
         self.timeout = 2.5 * slowness
         source = random.Random(seed)
-        self.layout = Layout(source, slowness)
+        shares_cards = has_ways and seed % 2 == 1
+        self.layout = Layout(source, slowness, has_ways, shares_cards)
         while len(self.layout.hosts) < schedule.first_kind(seed).least_hosts:
-            self.layout = Layout(source, slowness)
+            self.layout = Layout(source, slowness, has_ways, shares_cards)
         self.episodes = schedule.draw(seed, source, self.layout)
         self.lab = Lab(binary, f"mishaps-{seed}-{os.getpid()}")
         self.mishaps = []
@@ -51,6 +52,8 @@ class Run:
             raise Broken(f"it is not the {engine} datapath: {headline}")
         for network, gateway in zip(("10.5.0.0/24", "fd00:5::/64"), GATEWAYS):
             self.lab.at("desk", "ip", "route", "replace", network, "via", gateway)
+        if self.layout.has_ways:
+            self.add_default_routes()
         nodes = self.lab.request("h1", "GET", "/v1/cluster", seconds=30)["nodes"]
         self.voters = {node["name"] for node in nodes if node["role"] == "voter"}
         self.routes = RouteLog(self.lab)
@@ -59,6 +62,20 @@ class Run:
         self.reader = Reader(self.lab, self.layout, 1 * self.slowness)
         self.wait_until_green("at the start")
         self.began = time.monotonic()
+
+    def add_default_routes(self):
+        """Gives each host a cable to the outside."""
+        self.lab.at("outside", "ip", "address", "add", BEYOND, "dev", "lo")
+        for host in self.layout.hosts:
+            network = f"100.65.{host[1:]}"
+            process = self.lab.request(host, "GET", "/v1/node/status", seconds=30)["processID"]
+            cable = f"ip link add to-{host} up type veth peer name out netns {process}"
+            self.lab.at("outside", "sh", "-ec", f"{cable}; ip address add {network}.1/30 dev to-{host}")
+            address = f"ip link set out up; ip address add {network}.2/30 dev out"
+            self.lab.at(host, "sh", "-ec", f"{address}; ip route add default via {network}.1")
+        routes = "; ".join(f"ip route add {network} via {WAY_OUT}" for network in ("100.65.0.0/16", "198.19.0.0/16"))
+        for machine in self.layout.machines:
+            self.lab.at(machine.place, "sh", "-ec", routes)
 
     def troubles(self, since):
         """What keeps the cluster from being whole, by what was seen after a moment."""

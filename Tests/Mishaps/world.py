@@ -52,6 +52,8 @@ class World:
     def must_work(self, talk):
         if talk.kind == "direct":
             return self.carries(talk.machine.host, talk.peer.host)
+        if talk.kind == "host":
+            return self.carries(talk.host, talk.machine.host)
         if talk.kind == "vip":
             return bool(self.members(talk.machine.host))
         if talk.kind == "outside-vip":
