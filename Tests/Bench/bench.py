@@ -19,6 +19,7 @@ from harness import (CLEANUP, RESULTS, attempt, busy, clean_up, daemon, inside, 
                      reaches, result, rss_mb, run, stage, tcp, wait_for)
 from hosts import hosts
 from openvswitch import OpenVSwitch
+from outside import outside
 from ovn import OVN
 
 
@@ -494,7 +495,7 @@ def guest(options, part, seconds):
 
 
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
-PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "agreement": agreement,
+PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "outside": outside, "agreement": agreement,
          "convergence": convergence, "migration": migration, "capacity": capacity}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600)}
 
