@@ -41,9 +41,9 @@ struct MemberWatch {
         }
     }
 
-    /// Notes the answer to a ``MemberCheck``.
+    /// Notes the answer to a ``MemberCheck``. A late one doesn't end a silence.
     mutating func answered(_ id: NodeID, own: Shortfall?) {
-        records[id]?.silent = 0
+        if records[id]?.unanswered != 0 { records[id]?.silent = 0 }
         records[id]?.unanswered = 0
         records[id]?.own = own.map { Shortfall(node: id, cause: $0.cause, remedy: $0.remedy) }
     }
