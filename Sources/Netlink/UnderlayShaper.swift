@@ -19,7 +19,7 @@ public struct UnderlayQueues: Sendable, Equatable {
     }
 
     /// Upper half of the handles of Selvage's own queues.
-    static let major: UInt32 = 0x5e1f
+    static let major = PacketPriority.major
     /// Queue for packets without a guarantee.
     static let others: UInt16 = 1
     /// Queue for probes of tunnels, which is served first.
@@ -179,9 +179,10 @@ package final class UnderlayShaper: Sendable {
         }
         let promised = wanted.guarantees.values.reduce(0) { $0 + UInt64($1) }
         let rest = UInt64(wanted.rate) > promised ? UInt64(wanted.rate) - promised : 1
-        let half = UInt32(clamping: max(8, rest / 2))
+        let third = UInt32(clamping: max(8, rest / 3))
         var classes: [(number: UInt16, guarantee: UInt32)] = [
-            (UnderlayQueues.whole, wanted.rate), (UnderlayQueues.probes, half), (UnderlayQueues.others, half),
+            (UnderlayQueues.whole, wanted.rate), (UnderlayQueues.probes, third), (UnderlayQueues.others, third),
+            (PacketPriority.nodesQueue, third),
         ]
         classes += wanted.guarantees.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         for number in known ?? [] where !classes.contains(where: { $0.number == number }) {

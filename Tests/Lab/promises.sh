@@ -85,6 +85,7 @@ awk "BEGIN { exit !($median > 20 && $median > 5 * $kept) }" || fail "it does not
 # a guest under User-Mode Linux stands still for longer than that at times.
 at h1 tc -s class show dev eth0 >"$work/out" 2>&1
 grep -A1 'htb 5e1f:fffe ' "$work/out" | grep -q 'Sent [1-9]' || fail "probes do not go first"
+grep -A1 'htb 5e1f:fffd ' "$work/out" | grep -q 'Sent [1-9].*dropped 0,' || fail "nodes' connections wait among the neighbor's packets"
 [ -n "${DATAPATH:-}" ] || ! grep -q 'does not answer through its tunnel' /run/selvage-labs/$lab/h1.log || fail "a tunnel was taken for dead"
 
 # queues PATTERN: waits (10 s) until the interface's root is so.

@@ -160,7 +160,7 @@ struct NodeResponder: NodeInterface {
                     continue
                 }
                 group.addTask { [self] in
-                    var isApplied = await ask(node.id, toApply: revision, seconds: seconds)
+                    var isApplied = await ask(node.id, toApply: revision, until: deadline)
                     // An answer may get out of a host that receives nothing from then on. So ask again, when the change is in
                     // force at both ends.
                     if isApplied == true, await follower.wait(for: revision, seconds: seconds) {
@@ -193,6 +193,16 @@ struct NodeResponder: NodeInterface {
         answer.lagging.sort()
         answer.unreachable.sort()
         return answer
+    }
+
+    /// Asks in turns of a second. An answer is lost if its connection breaks, and that must not cost the whole time.
+    private func ask(_ node: NodeID, toApply revision: UInt64, until deadline: ContinuousClock.Instant) async -> Bool? {
+        while true {
+            let turnEnd = ContinuousClock.now + .seconds(1)
+            let isApplied = await ask(node, toApply: revision, seconds: 1)
+            // A request fails early if there is no connection.
+            if isApplied == true || .now < turnEnd || .now >= deadline { return isApplied }
+        }
     }
 
     /// Whether a node has applied a revision within some time; `nil` if it doesn't answer.

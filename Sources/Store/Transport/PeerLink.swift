@@ -120,6 +120,7 @@ final class PeerLink {
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let link = bound.value
+                    PeerTransport.prioritize(channel)
                     let decoder = FrameDecoder()
                     try channel.pipeline.syncOperations.addHandlers([
                         TLSHandler(credentials.client, .client, handshakeTimeout: StoreLimits.helloTimeout),

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Linux
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -345,6 +346,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     static let userTimeout: (ChannelOptions.Types.SocketOption, Int) = (
         .init(level: .tcp, name: .init(rawValue: TCP_USER_TIMEOUT)), 3000
     )
+
+    /// Puts a connection into the nodes' queue. This fails without `CAP_NET_ADMIN`, and such a node makes no queues.
+    static func prioritize(_ channel: any Channel) {
+        let priority = ChannelOptions.Types.SocketOption(level: .socket, name: .init(rawValue: SO_PRIORITY))
+        try? channel.syncOptions?.setOption(priority, value: Int(PacketPriority.ofNodes))
+    }
 
     func stop() {
         loop.preconditionInEventLoop()
