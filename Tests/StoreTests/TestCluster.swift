@@ -110,8 +110,8 @@ final class TestCluster: Sendable {
         _ what: String, seconds: Double = 15, _ location: SourceLocation = #_sourceLocation,
         until condition: () async throws -> Bool
     ) async throws {
-        let deadline = ContinuousClock.now + .seconds(seconds)
-        while ContinuousClock.now < deadline {
+        // Only the pauses count: other tests may keep all threads of the pool for longer than the whole time.
+        for _ in 0..<Int(seconds * 100) {
             if try await condition() { return }
             try await Task.sleep(for: .milliseconds(10))
         }
