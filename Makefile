@@ -28,7 +28,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster cluster-life cluster-troubles mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster cluster-life cluster-troubles encryption mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -40,11 +40,11 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 	@$(BIN) lab down --lab $(basename $(notdir $(LAB))) >/dev/null 2>&1 || true
 	$(BIN) lab up $(LAB)
 
-test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, mishaps, package, kernel
+test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, encryption, mishaps, package, kernel
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and upgrades from all releases: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples mishaps package floors unit kernel guests upgrade operation integrations fuzz races
+	$(MAKE) DEPTH=full lint build sim cluster examples encryption mishaps package floors unit kernel guests upgrade operation integrations fuzz races
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -76,6 +76,8 @@ sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clust
 	.build/$(CONFIG)/selvage-sim --flows --from $(FROM) --seeds $(FLOW_SEEDS)
 	.build/$(CONFIG)/selvage-sim --flows --from $(FROM) --hosts 64 --seeds 2
 	.build/$(CONFIG)/selvage-sim --flows --mutants --seeds 1000 $(if $(DEPTH),--search)
+	.build/$(CONFIG)/selvage-sim --keys --from $(FROM) --seeds $(SEEDS)
+	.build/$(CONFIG)/selvage-sim --keys --mutants --seeds 1000 $(if $(DEPTH),--search)
 	.build/$(CONFIG)/selvage-sim --scale --hosts 100
 
 floors: build setup-test     ## what a simulated packet costs, and a node's memory, against the committed figures
@@ -111,6 +113,10 @@ cluster-life:
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
 
+encryption: build setup-test ## encrypted tunnels of the userspace engine, watched at the switch (PART=SCENE for one)
+	/usr/bin/python3 -B Tests/Encryption/encryption.py $(abspath $(BIN)) $(PART)
+	$(if $(DEPTH),STEADY_SECONDS=120 /usr/bin/python3 -B Tests/Encryption/encryption.py $(abspath $(BIN)) sites)
+
 mishaps: build setup-test    ## labs whose hosts, cables, clocks and disks fail by a seeded schedule (MISHAPS="SEED...")
 	/usr/bin/python3 -B Tests/Mishaps/mishaps.py $(abspath $(BIN)) $(MISHAPS)
 
@@ -138,10 +144,11 @@ kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }
 	SELVAGE=$(abspath $(BIN)) SELVAGE_TESTS=$(abspath .build/$(CONFIG)/selvagePackageTests.xctest) Tests/Kernel/run.sh $(DEPTH)
 
-guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor or neighbors)
+guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor, neighbors, encryption or mishaps)
 	@.ci/setup guests
 	Tests/Guests/run.sh $(abspath $(BIN)) $(PART)
 	$(if $(PART),,Tests/Guests/firmware.sh $(abspath $(BIN)))
+	$(if $(PART),,Tests/Guests/run.sh $(abspath $(BIN)) encryption && Tests/Guests/run.sh $(abspath $(BIN)) mishaps)
 
 bench: build         ## figures against peers in the same run: a table, and bench.json
 	@.ci/setup bench

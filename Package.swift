@@ -93,6 +93,9 @@ let package = Package(
         // ... and how nodes tell each other of flows.
         room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
 
+        // ... and how hosts agree on keys, and encrypt tunnels with them.
+        room("Encryption", ["Wire", "COpenSSL"]),
+
         // ... and the only writer of a host's own network.
         room("HostStack", ["Wire", "Linux", "Netlink", "CLinux"], small),
 
@@ -113,7 +116,7 @@ let package = Package(
             inlined
         ),
         room("FlowTables", ["Wire", "Topology"], inlined),
-        room("Datapath", ["Wire", "Linux", "Netlink", "HostStack", "CLinux", "CNetlink"]),
+        room("Datapath", ["Wire", "Encryption", "Linux", "Netlink", "HostStack", "CLinux", "CNetlink"]),
         room(
             "Store",
             [
@@ -180,7 +183,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP", "Endpoints", "Diagnosis",
+                "HTTP", "Endpoints", "Diagnosis", "Encryption",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -214,7 +217,8 @@ let package = Package(
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
                 "Datapath", "Manifest", "Machines", "HostStack", "HostSide", "Runtimes", "Diagnosis", "Doctor",
-                "Agent", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API", "Founding",
+                "Agent", "Encryption", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API",
+                "Founding",
                 "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
             ], small),
@@ -244,7 +248,7 @@ let package = Package(
         .executableTarget(
             name: "selvage",
             dependencies: [
-                "Command", "Node", "Runtimes", "Founding", "Manifest", "Gateway", "Store", "Linux",
+                "Command", "Node", "Datapath", "Runtimes", "Founding", "Manifest", "Gateway", "Store", "Linux",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             swiftSettings: small, linkerSettings: alone),
@@ -271,6 +275,7 @@ let package = Package(
         tests("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),
         tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
         tests("Consensus", ["ClusterSimulation"]),
+        tests("Encryption", ["Wire"]),
         tests("Gossip", ["Wire"]),
         tests("Diagnosis", ["Wire", "Fields", "Topology"]),
         tests("Health", ["Wire", "Topology", "FlowTables"]),
@@ -309,13 +314,14 @@ let package = Package(
             name: "ClusterSimulation",
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent",
-                "TestSupport",
+                "Encryption", "TestSupport",
             ], path: "Tests/ClusterSimulation",
             swiftSettings: strict),
         .executableTarget(
             name: "selvage-sim",
             dependencies: [
-                "ClusterSimulation", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire", "Fabric",
+                "ClusterSimulation", "Encryption", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire",
+                "Fabric",
                 "FlowTables", "Simulation", .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             path: "Tests/Simulator", swiftSettings: strict, linkerSettings: alone),
@@ -329,7 +335,7 @@ if let fuzzer {
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
                 "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
-                "Neutron", "Diagnosis", "HostStack", "Names",
+                "Neutron", "Diagnosis", "HostStack", "Names", "Encryption",
                 "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),
             ],

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 
 /// Result of finishing an upgrade.
 package struct UpgradeAnswer: Codable, Sendable {
@@ -96,8 +97,13 @@ package struct JoinAnswer: Codable, Sendable {
     package var role: String
     /// Peer addresses of the other nodes by id.
     package var peers: [String: String]
+    package var encryptedZones: EncryptedZones?
 
-    package init(cluster: String, certificate: String, authorities: String, role: String, peers: [String: String]) {
+    package init(
+        cluster: String, certificate: String, authorities: String, role: String, peers: [String: String],
+        encryptedZones: EncryptedZones?
+    ) {
+        self.encryptedZones = encryptedZones
         self.cluster = cluster
         self.certificate = certificate
         self.authorities = authorities

@@ -76,7 +76,10 @@ struct ChangeEndpoints {
                     }
                 }
             }
-            let waited = try await node.wait(for: written.revision, ifWantedBy: call)
+            let isOfZones = try (call.json["operations"]?.items ?? []).contains {
+                try Self.key($0).kind == TunnelZone.kind
+            }
+            let waited = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: isOfZones)
             return try .json(ChangeAnswer(revision: written.revision, wait: waited))
         }
     }
@@ -120,7 +123,11 @@ struct ChangeEndpoints {
             }
             var answer = written.result
             answer.revision = written.revision
-            if !dryRun { answer.wait = try await node.wait(for: written.revision, ifWantedBy: call) }
+            // Even if the plan has no zone: the manifest may repeat a word that isn't in force yet.
+            let isOfZones = call.caller.tenant == nil
+            if !dryRun {
+                answer.wait = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: isOfZones)
+            }
             return try .json(answer)
         }
     }
@@ -164,6 +171,11 @@ struct ChangeEndpoints {
         }
         var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
             "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
+        }
+        if !notes.isEmpty, case let zones = manifest.topology.zones, zones.values.contains(where: \.encrypts) {
+            notes += zones.filter { !$0.value.encrypts }.keys.sorted().map {
+                "the zone \($0) isn't encrypted, and hosts that share it send a part of their packets by it"
+            }
         }
         for item in plan.items {
             guard let host = item.object?.as(Host.self), state.node(named: host.name) != nil,

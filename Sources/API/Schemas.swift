@@ -114,6 +114,7 @@ extension Schemas {
             Property("authorities", .string(), required: true, "The authorities to trust, PEM."),
             Property("role", .string(values: ["voter", "learner"]), required: true, "Role of the node."),
             Property("peers", .map(.string()), required: true, "The nodes: id and peer address."),
+            Property("encryptedZones", .any, "At `revision`, all zones but those in `clear` were encrypted."),
         ])
     static let authorities = Schema.named(
         "Authorities",

@@ -64,7 +64,7 @@ struct ActionBuilder {
                 builder.actions.append(
                     .setTunnel(
                         TunnelHeader(
-                            id: key, source: tunnel.path.end.local, destination: tunnel.path.remote,
+                            id: key, source: tunnel.inFlows.end.local, destination: tunnel.inFlows.remote,
                             tos: verdict.headers[Int(output.header)].tunnelTOS, priority: builder.priority)))
                 builder.actions.append(.output(tunnel.port))
             }
@@ -99,7 +99,8 @@ struct ActionBuilder {
             steps.append(
                 .setTunnel(
                     TunnelHeader(
-                        id: key, source: tunnel.path.end.local, destination: tunnel.path.remote, tos: header.tunnelTOS))
+                        id: key, source: tunnel.inFlows.end.local, destination: tunnel.inFlows.remote,
+                        tos: header.tunnelTOS))
             )
             steps.append(.output(tunnel.port))
         case .outside(.ipfix):

@@ -42,7 +42,7 @@ extension Agent {
             if queues.isEmpty { return nil }
             let guarantees = queues.map { ($0.value, promised[$0.key] ?? 0) }
             return UnderlayQueues(
-                locals: Set((place?.tunnelAddresses ?? [:]).values.compactMap(\.v4)), rate: rate,
+                locals: Set((place?.tunnelAddresses ?? [:]).values), rate: rate,
                 guarantees: Dictionary(guarantees, uniquingKeysWith: { a, _ in a }))
         }
         if control.queuesMade != .some(wanted) {

@@ -60,7 +60,12 @@ extension Agent {
         }
     }
 
-    package func tunnels() -> [TunnelReport] { prober.report().sorted { ($0.host, $0.remote) < ($1.host, $1.remote) } }
+    package func tunnels() -> [TunnelReport] { probedTunnels().filter(\.carries) }
+
+    /// Also those that carry nothing while encryption is switched.
+    package func probedTunnels() -> [TunnelReport] {
+        prober.report().sorted { ($0.host, $0.remote) < ($1.host, $1.remote) }
+    }
 
     /// Hosts that answer on no tunnel, and detours to those that answer on some tunnels only.
     package func reach() -> (dead: Set<String>, detours: [String: Detour]) { prober.reach() }

@@ -21,6 +21,8 @@ package final class Agent: Sendable {
     /// The host's name in the topology.
     package let host: String
     package let datapath: any Datapath
+    /// The UDP port of encrypted tunnels.
+    package let encryptedPort: UInt16
     package let state: StateTable
     /// Aggregates sampled packets into flow records for IPFIX collectors.
     package let recorder = FlowRecorder()
@@ -93,7 +95,7 @@ package final class Agent: Sendable {
     ///   - say: receives log lines for operators.
     /// - Throws: ``SystemError`` if no thread can be started.
     package init(
-        host: String, datapath: any Datapath, boundary: HostBoundary,
+        host: String, datapath: any Datapath, boundary: HostBoundary, encryptedPort: UInt16,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
         onPortsWanted: @escaping @Sendable () -> Void = {}, onMachines: @escaping @Sendable () -> Void = {},
@@ -106,6 +108,7 @@ package final class Agent: Sendable {
         self.logRule = logRule
         self.forwardQuestion = forwardQuestion
         self.datapath = datapath
+        self.encryptedPort = encryptedPort
         machines = MachineNotes(onNews: onMachines)
         routeWorker = try SerialThread("sel-routes")
         control = Mutex(Control(fabric: Fabric(Topology(), localHost: host), boundary: boundary))
@@ -235,7 +238,7 @@ package final class Agent: Sendable {
             let hasOtherVitals = hasOtherHosts && surveyHost(&control)
             if !control.hasInherited { inheritBoundary(&control) }
             beforePorts()
-            if hasOtherHosts { limitTunnelSources(&control) }
+            if hasOtherHosts || !difference.zones.isEmpty { limitTunnelSources(&control) }
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             let bindings =
                 control.hasInherited && !hasOtherVitals ? self.bindings(in: difference, control) : allBindings(control)
@@ -376,14 +379,14 @@ package final class Agent: Sendable {
         let before = control.tunnels
         var wanted: [TunnelEnd: PortSpecification] = [:]
         for (zone, address) in control.topology.hosts[host]?.tunnelAddresses ?? [:] {
-            guard let encapsulation = control.topology.zones[zone]?.encapsulation, let local = address.v4 else {
-                continue
+            for carrier in control.topology.zones[zone]?.carriers ?? [] {
+                wanted[TunnelEnd(encapsulation: carrier, local: address)] =
+                    switch carrier {
+                    case .gre: address.v4.map { .gre(local: $0) }
+                    case .vxlan: address.v4.map { .vxlan(local: $0, port: VXLAN.port) }
+                    case .esp: .esp(port: encryptedPort)
+                    }
             }
-            wanted[TunnelEnd(encapsulation: encapsulation, local: address)] =
-                switch encapsulation {
-                case .gre: .gre(local: local)
-                case .vxlan: .vxlan(local: local, port: VXLAN.port)
-                }
         }
         control.tunnelProblem = nil
         for (end, specification) in wanted.sorted(by: { $0.key < $1.key }) where control.tunnels[end] == nil {

@@ -17,14 +17,17 @@ package struct ClusterView: Sendable, Equatable {
 
     package init() {}
 
-    /// The sources whose tunnel packets count at `host`; `nil` if all do.
+    /// The sources whose clear tunnel packets count at `host`; `nil` if all do.
     package func tunnelSources(at host: String, in topology: Topology) -> Set<IPv4Address>? {
-        if isLearning { return nil }
+        // A node's connections may come by the network that encryption distrusts.
+        let trustsNAT = !topology.zones.values.contains { $0.step == .on }
+        if isLearning, trustsNAT { return nil }
         var sources: Set<IPv4Address> = []
-        for other in topology.hosts.values
-        where other.name != host && !removed.contains(other.name) && !other.tunnelAddresses.isEmpty {
-            sources.formUnion(other.tunnelAddresses.values.compactMap(\.v4))
-            if let address = translated[other.name] { sources.insert(address) }
+        for other in topology.hosts.values where other.name != host && !removed.contains(other.name) {
+            let clear = other.tunnelAddresses.filter { topology.zones[$0.key]?.step != .on }
+            if clear.isEmpty { continue }
+            sources.formUnion(clear.values.compactMap(\.v4))
+            if trustsNAT, let address = translated[other.name] { sources.insert(address) }
         }
         return sources
     }

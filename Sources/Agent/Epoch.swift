@@ -13,13 +13,15 @@ package final class Epoch: Sendable {
     struct Tunnel: Sendable {
         var port: PortNumber
         var path: TunnelPath
+        /// See ``TunnelPath/inFlows``.
+        var inFlows: TunnelPath
         /// Hash of both addresses, by which flows are spread over the tunnels.
         var identity: UInt64
     }
     /// Origin of the packets that arrive on a datapath port.
     enum Ingress: Sendable {
         case exterior(PortIndex)
-        case tunnel(TunnelZone.Encapsulation)
+        case tunnel(TunnelZone.Carrier)
     }
 
     /// Direction of a machine's traffic: what it sends, or what it receives.
@@ -108,11 +110,12 @@ package final class Epoch: Sendable {
         var tunnels: [HostIndex: [Tunnel]] = [:]
         for host in fabric.reachableHosts {
             for tunnel in fabric.topology.tunnels(from: fabric.localHost, to: fabric.name(host)) {
-                let end = TunnelEnd(encapsulation: tunnel.zone.encapsulation, local: tunnel.local)
+                let end = TunnelEnd(encapsulation: tunnel.zone.carrier, local: tunnel.local)
                 guard let port = tunnelPorts[end] else { continue }
                 let identity = mix(tunnel.local.high ^ tunnel.local.low, tunnel.remote.high ^ tunnel.remote.low)
+                let path = TunnelPath(end: end, remote: tunnel.remote)
                 tunnels[host, default: []].append(
-                    Tunnel(port: port, path: TunnelPath(end: end, remote: tunnel.remote), identity: identity))
+                    Tunnel(port: port, path: path, inFlows: path.inFlows, identity: identity))
             }
         }
         self.portNumbers = portNumbers

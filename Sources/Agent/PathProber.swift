@@ -27,6 +27,9 @@ package final class PathProber: Sendable {
         var host: String
         var port: PortNumber
         var zone: TunnelZone
+        var inFlows: TunnelPath
+        /// False for the tunnel that is only probed while encryption is switched.
+        var carries: Bool
     }
     /// Times of a tunnel's probes, monotonic nanoseconds.
     private struct Times {
@@ -38,6 +41,8 @@ package final class PathProber: Sendable {
     private struct State {
         var monitor: PathMonitor<TunnelPath>
         var targets: [TunnelPath: Target] = [:]
+        /// The paths of ``targets`` by their ``TunnelPath/inFlows``.
+        var arriving: [TunnelPath: TunnelPath] = [:]
         var times: [TunnelPath: Times] = [:]
         var choice = PathChoice()
         var down: Set<TunnelPath> = []
@@ -88,14 +93,20 @@ package final class PathProber: Sendable {
         var targets: [TunnelPath: Target] = [:]
         for other in topology.hosts.keys where other != host {
             for tunnel in topology.tunnels(from: host, to: other) {
-                let end = TunnelEnd(encapsulation: tunnel.zone.encapsulation, local: tunnel.local)
-                guard let port = ports[end] else { continue }
-                targets[TunnelPath(end: end, remote: tunnel.remote)] = Target(
-                    host: other, port: port, zone: tunnel.zone)
+                for carrier in tunnel.zone.carriers {
+                    let path = TunnelPath(
+                        end: TunnelEnd(encapsulation: carrier, local: tunnel.local), remote: tunnel.remote)
+                    // Two zones may have the same addresses.
+                    guard let port = ports[path.end], targets[path]?.carries != true else { continue }
+                    targets[path] = Target(
+                        host: other, port: port, zone: tunnel.zone, inFlows: path.inFlows,
+                        carries: carrier == tunnel.zone.carrier)
+                }
             }
         }
         let news = state.withLock { state in
             state.targets = targets
+            state.arriving = Dictionary(targets.map { ($1.inFlows, $0) }) { first, _ in first }
             state.times = state.times.filter { targets[$0.key] != nil }
             state.monitor.setPaths(Set(targets.keys), now: monotonicNanoseconds())
             return updateChoice(&state)
@@ -134,7 +145,7 @@ package final class PathProber: Sendable {
     }
 
     /// Takes a BFD packet that arrived through a tunnel. Called on packet threads.
-    func receive(_ packet: borrowing UpcallPacket, by encapsulation: TunnelZone.Encapsulation) {
+    func receive(_ packet: borrowing UpcallPacket, by encapsulation: TunnelZone.Carrier) {
         let key = packet.key
         // A sender that is more than one hop away can't produce this TTL (RFC 5881 section 5).
         guard key.etherType == EtherType.ipv4, key.ipProtocol == IPProtocol.udp, key.ipTTL == 255,
@@ -144,13 +155,13 @@ package final class PathProber: Sendable {
         let isFullSize = bytes.count >= PathProber.leastFullSize
         guard let control = try? BFDPacket(reading: [UInt8](bytes.prefix(PathProber.leastFullSize))) else { return }
         let (local, remote) = (key.tunnelDestinationWords, key.tunnelSourceWords)
-        let path = TunnelPath(
+        let inFlows = TunnelPath(
             end: TunnelEnd(
                 encapsulation: encapsulation, local: IPAddress(high: local.0, low: local.1, family: .ipv4)),
             remote: IPAddress(high: remote.0, low: remote.1, family: .ipv4))
         let now = monotonicNanoseconds()
         let (news, isSooner) = state.withLock { state -> (News?, Bool) in
-            guard state.targets[path] != nil else { return (nil, false) }
+            guard let path = state.arriving[inFlows] else { return (nil, false) }
             var times = state.times[path] ?? Times()
             times.received = now
             times.fullSize = key.sourcePort == PathProber.sourcePort ? times.fullSize ?? FullSizeWatch() : nil
@@ -172,12 +183,12 @@ package final class PathProber: Sendable {
 
     /// Chooses the tunnels that packets use. Returns `nil` if nothing changed.
     private func updateChoice(_ state: inout State) -> News? {
-        let statuses = state.monitor.statuses
+        let statuses = state.monitor.statuses.filter { state.targets[$0.path]?.carries == true }
         let choice = PathChoice(
             statuses.compactMap { status in
                 state.targets[status.path].map { ($0.host, status.path, status.state, status.since) }
             })
-        let down = Set(statuses.filter { $0.state == .down && state.targets[$0.path] != nil }.map(\.path))
+        let down = Set(statuses.filter { $0.state == .down }.map(\.path))
         guard choice != state.choice || down != state.down else { return nil }
         state.changeCount += 1
         var news = News(number: state.changeCount, dead: choice.dead)
@@ -189,7 +200,7 @@ package final class PathProber: Sendable {
         for path in down.symmetricDifference(state.down).sorted() {
             // Hosts that became reachable or unreachable as a whole are reported below.
             guard let host = state.targets[path]?.host, !news.changed.contains(host), !choice.dead.contains(host),
-                state.targets.values.filter({ $0.host == host }).count > 1
+                state.targets.values.filter({ $0.host == host && $0.carries }).count > 1
             else { continue }
             let way = "the tunnel to \(host) by \(path.end.local)"
             news.lines.append(
@@ -225,9 +236,11 @@ package final class PathProber: Sendable {
             state.monitor.statuses.compactMap { status in
                 state.targets[status.path].map { target in
                     let times = state.times[status.path]
-                    return TunnelReport(
+                    var report = TunnelReport(
                         host: target.host, status, underlayMTU: target.zone.underlayMTU, received: times?.received,
                         fullSize: times?.fullSize, now: now)
+                    report.carries = target.carries
+                    return report
                 }
             }
         }
@@ -255,19 +268,19 @@ package final class PathProber: Sendable {
         var probes: [Probe] = []
         for effect in effects {
             guard case .send(let path, let packet) = effect, let target = state.targets[path] else { continue }
-            probes.append(probe(packet, on: path, target))
+            probes.append(probe(packet, target))
             guard packet.state == .up, let times = state.times[path], times.fullSize != nil,
                 now >= times.fullSizeSent + PathProber.fullSizeNanoseconds
             else { continue }
             state.times[path]?.fullSizeSent = now
             let size = min(target.zone.overlayMTU(underlay: path.remote.family), PathProber.mostFullSize)
             // The headers of IPv4 and UDP have 28 bytes.
-            probes.append(probe(packet, on: path, target, padding: size - 28 - BFDPacket.length))
+            probes.append(probe(packet, target, padding: size - 28 - BFDPacket.length))
         }
         return probes
     }
 
-    private func probe(_ packet: BFDPacket, on path: TunnelPath, _ target: Target, padding: Int = 0) -> Probe {
+    private func probe(_ packet: BFDPacket, _ target: Target, padding: Int = 0) -> Probe {
         // Selvage recognizes probes by their tunnel key. Addresses are for other implementations of BFD.
         let frame = Frame.udp(
             etherSource: MACAddress(bits: 0x0200_0000_0000 | UInt64(packet.own)),
@@ -275,7 +288,8 @@ package final class PathProber: Sendable {
             source: PathProber.source, destination: PathProber.destination, sourcePort: PathProber.sourcePort,
             destinationPort: PathProber.port, ttl: 255, tos: 0xc0,
             data: packet.bytes + [UInt8](repeating: 0, count: padding))
-        var header = TunnelHeader(id: TunnelKeys.probe, source: path.end.local, destination: path.remote)
+        var header = TunnelHeader(
+            id: TunnelKeys.probe, source: target.inFlows.end.local, destination: target.inFlows.remote)
         // Network control (RFC 2474 section 4.2.2.1). A probe that waits in a queue would make the tunnel look broken.
         header.tos = 0xc0
         header.priority = UnderlayQueues.probePriority
@@ -304,6 +318,9 @@ package struct TunnelReport: Sendable {
     package var silenceSeconds: Double?
     /// Seconds for which small probes have arrived, but no full-size one; `nil` if the other end sends none.
     package var fullSizeSilenceSeconds: Double?
+    package var isEncrypted = false
+    /// Whether machines' packets use it. While encryption is switched, a second tunnel is only probed.
+    package var carries = true
 }
 
 extension TunnelReport {
@@ -313,7 +330,8 @@ extension TunnelReport {
     ) {
         func age(_ time: UInt64) -> Double { now > time ? Double(now - time) / 1e9 : 0 }
         self.host = host
-        encapsulation = status.path.end.encapsulation.rawValue
+        isEncrypted = status.path.end.encapsulation == .esp
+        encapsulation = (isEncrypted ? .vxlan : status.path.end.encapsulation).rawValue
         local = status.path.end.local
         remote = status.path.remote
         state = status.state

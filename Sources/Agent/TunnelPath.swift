@@ -5,10 +5,10 @@ import Wire
 
 /// This host's end of tunnels, for which the datapath has a port.
 package struct TunnelEnd: Hashable, Comparable, Sendable {
-    var encapsulation: TunnelZone.Encapsulation
+    var encapsulation: TunnelZone.Carrier
     var local: IPAddress
 
-    package init(encapsulation: TunnelZone.Encapsulation, local: IPAddress) {
+    package init(encapsulation: TunnelZone.Carrier, local: IPAddress) {
         (self.encapsulation, self.local) = (encapsulation, local)
     }
 
@@ -21,6 +21,13 @@ package struct TunnelEnd: Hashable, Comparable, Sendable {
 struct TunnelPath: Hashable, Comparable, Sendable {
     var end: TunnelEnd
     var remote: IPAddress
+
+    /// The path with the addresses that flows have.
+    var inFlows: TunnelPath {
+        TunnelPath(
+            end: TunnelEnd(encapsulation: end.encapsulation, local: IPAddress(end.local.innerTunnelAddress)),
+            remote: IPAddress(remote.innerTunnelAddress))
+    }
 
     static func < (a: TunnelPath, b: TunnelPath) -> Bool { (a.end, a.remote) < (b.end, b.remote) }
 }

@@ -212,6 +212,37 @@ int cl_udp_sender(uint32_t local_ipv4, int buffer_size)
     return bound(fd, local_ipv4, 0);
 }
 
+static int bound_to_all(int fd, bool is_ipv6, uint16_t port)
+{
+    struct sockaddr_in6 address;
+    socklen_t length = cl_socket_address(&address, is_ipv6, &in6addr_any, port);
+    return bind(fd, (struct sockaddr *)&address, length) < 0 ? fail(fd) : fd;
+}
+
+int cl_esp_socket(uint16_t port, int buffer_size)
+{
+    int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0) return errno == EAFNOSUPPORT ? cl_udp_socket(INADDR_ANY, port, buffer_size) : -errno;
+    int zero = 0, one = 1, discover = IP_PMTUDISC_DONT;
+    set_buffers(fd, buffer_size);
+    setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof zero);
+    setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, &discover, sizeof discover);
+    setsockopt(fd, IPPROTO_UDP, UDP_GRO, &one, sizeof one);
+    return bound_to_all(fd, true, port);
+}
+
+int cl_xfrm_socket(bool is_ipv6, uint16_t port)
+{
+    int fd = socket(is_ipv6 ? AF_INET6 : AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) return -errno;
+    int one = 1, encapsulation = UDP_ENCAP_ESPINUDP;
+    if (is_ipv6) setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
+    // Nobody reads what isn't ESP.
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &one, sizeof one);
+    if (setsockopt(fd, IPPROTO_UDP, UDP_ENCAP, &encapsulation, sizeof encapsulation) < 0) return fail(fd);
+    return bound_to_all(fd, is_ipv6, port);
+}
+
 int cl_receive(int fd, struct cl_message *messages, unsigned count)
 {
     int n = recvmmsg(fd, (struct mmsghdr *)messages, count, MSG_DONTWAIT, NULL);
@@ -266,6 +297,22 @@ size_t cl_put_header(void *control, uint8_t tos, uint32_t priority)
     size_t length = tos ? put(control, IPPROTO_IP, IP_TOS, tos) : 0;
     if (priority) length += put((char *)control + length, SOL_SOCKET, SO_PRIORITY, priority);
     return length;
+}
+
+size_t cl_put_header_from(void *control, bool is_ipv6, const void *source, uint8_t tos, uint32_t priority)
+{
+    struct in_pktinfo v4 = {0};
+    struct in6_pktinfo v6 = {0};
+    size_t size = is_ipv6 ? sizeof v6 : sizeof v4;
+    memcpy(is_ipv6 ? (void *)&v6.ipi6_addr : (void *)&v4.ipi_spec_dst, source, is_ipv6 ? 16 : 4);
+    struct cmsghdr *c = control;
+    c->cmsg_level = is_ipv6 ? IPPROTO_IPV6 : IPPROTO_IP;
+    c->cmsg_type = is_ipv6 ? IPV6_PKTINFO : IP_PKTINFO;
+    c->cmsg_len = CMSG_LEN(size);
+    memcpy(CMSG_DATA(c), is_ipv6 ? (void *)&v6 : (void *)&v4, size);
+    size_t length = CMSG_SPACE(size);
+    if (is_ipv6 && tos) length += put((char *)control + length, IPPROTO_IPV6, IPV6_TCLASS, tos);
+    return length + cl_put_header((char *)control + length, is_ipv6 ? 0 : tos, priority);
 }
 
 size_t cl_put_segment_size(void *control, uint16_t size)
@@ -329,6 +376,16 @@ void cl_ipv4_address(void *storage, uint32_t address, uint16_t port)
     struct sockaddr_in value = {
         .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(address)};
     memcpy(storage, &value, sizeof value);
+}
+
+uint32_t cl_socket_address(void *storage, bool is_ipv6, const void *address, uint16_t port)
+{
+    struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons(port)};
+    struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = htons(port)};
+    uint32_t size = is_ipv6 ? sizeof v6 : sizeof v4;
+    memcpy(is_ipv6 ? (void *)&v6.sin6_addr : (void *)&v4.sin_addr, address, is_ipv6 ? 16 : 4);
+    memcpy(storage, is_ipv6 ? (void *)&v6 : (void *)&v4, size);
+    return size;
 }
 
 int cl_is_gone(int packet_socket)

@@ -9,3 +9,4 @@
 #include <linux/if_tunnel.h>
 #include <linux/openvswitch.h>
 #include <linux/veth.h>
+#include <linux/xfrm.h>

@@ -36,6 +36,29 @@ static inline int cossl_hkdf(const unsigned char *secret, size_t secret_length, 
     return result;
 }
 
+// A context of an AEAD cipher with a key of 32 bytes, or NULL.
+static inline EVP_CIPHER_CTX *cossl_aead_context(const EVP_CIPHER *cipher, const unsigned char *key, int encrypts)
+{
+    EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
+    if (context && EVP_CipherInit_ex(context, cipher, NULL, key, NULL, encrypts) == 1) return context;
+    EVP_CIPHER_CTX_free(context);
+    return NULL;
+}
+
+// Encrypts or decrypts `text` in place, with a nonce of 12 bytes. The tag is in the 16 bytes behind it. Returns 1 on success.
+static inline int cossl_aead(EVP_CIPHER_CTX *context, const void *nonce, const void *additional, int additional_length,
+                             void *text, int length)
+{
+    unsigned char *end = (unsigned char *)text + length;
+    OSSL_PARAM tag[] = {OSSL_PARAM_octet_string(OSSL_CIPHER_PARAM_AEAD_TAG, end, 16), OSSL_PARAM_END};
+    int encrypts = EVP_CIPHER_CTX_is_encrypting(context), written;
+    return EVP_CipherInit_ex2(context, NULL, NULL, nonce, encrypts, encrypts ? NULL : tag) == 1
+        && EVP_CipherUpdate(context, NULL, &written, additional, additional_length) == 1
+        && EVP_CipherUpdate(context, text, &written, text, length) == 1
+        && EVP_CipherFinal_ex(context, end, &written) == 1
+        && (!encrypts || EVP_CIPHER_CTX_get_params(context, tag) == 1);
+}
+
 static inline EVP_PKEY *cossl_make_p256_key(void) { return EVP_EC_gen("P-256"); }
 static inline int cossl_use_version(SSL_CTX *context, int oldest)
 {

@@ -91,6 +91,7 @@ extension ClusterCommand {
         @OptionGroup var output: OutputOptions
         @OptionGroup var node: NodeOptions
         @Option(help: "Name of the cluster.") var cluster = "selvage"
+        @Flag(help: "Encrypt the tunnels between hosts. Tunnels over IPv6 need this.") var encrypt = false
         @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
 
         func perform() async throws {
@@ -99,7 +100,13 @@ extension ClusterCommand {
             }
             try node.checkAddresses(mayComeLater: true)
             let id = try Founding.found(
-                node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds)
+                node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds,
+                encrypts: encrypt)
+            if !encrypt, node.node.tunnelAddress?.contains(":") == true {
+                note(
+                    "warning: only encrypted tunnels go over IPv6: apply a manifest with encrypt: true before others join"
+                )
+            }
             try output.show(["cluster": cluster, "id": id, "node": node.name]) {
                 print(
                     """

@@ -37,7 +37,6 @@ extension ClusterCommand {
             }
             for text in tunnel {
                 let (place, address) = try Self.split(text)
-                guard let address = address.v4 else { throw ValidationError("--tunnel \(text): tunnels need IPv4") }
                 let parts = place.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
                 let zone = parts.count == 2 ? String(parts[1]) : "default"
                 guard result.tunnels[String(parts[0]), default: [:]].updateValue(address, forKey: zone) == nil else {

@@ -47,6 +47,7 @@ struct DoctorCommand: ReportingCommand {
         @Option(help: "Port for other nodes. Default: 7420.") var peerPort: Int?
         @Option(help: "Port for clients.") var apiPort = 7421
         @Option(help: "Tunnel protocol: vxlan or gre.") var tunnel = TunnelZone.Encapsulation.ofNewClusters.rawValue
+        @Flag(help: "Try the port of encrypted tunnels in place of that protocol.") var encrypt = false
         @Option(help: "MTU of the network between the hosts.") var mtu = 1500
 
         var peerPortOrDefault: Int { peerPort ?? 7420 }
@@ -63,8 +64,9 @@ struct DoctorCommand: ReportingCommand {
 
         func destination(_ address: String, apiPort: Int, peerPort: Int?) -> Destination {
             var destination = Destination(name: address, address: address, peerPort: peerPort, api: (address, apiPort))
-            if IPAddress(address)?.family == .ipv4 {
+            if let family = IPAddress(address)?.family, family == .ipv4 || encrypt {
                 destination.tunnels = [TunnelFacts(isGRE: isGRE, remote: address, mtu: mtu)]
+                if encrypt { destination.tunnels[0].encrypt(peerPort: peerPort ?? peerPortOrDefault) }
             }
             return destination
         }

@@ -154,7 +154,10 @@ struct TunnelsCommand: ReportingCommand {
     func perform() async throws {
         try await node.report(Questions.tunnels, output: output) { answers in
             output.table(
-                ["HOST", "TO", "BY", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED"],
+                [
+                    "HOST", "TO", "BY", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED", "ENCRYPTED",
+                    "KEY AGE",
+                ],
                 answers.flatMap { host, tunnels in
                     tunnels.map { tunnel in
                         [
@@ -162,10 +165,20 @@ struct TunnelsCommand: ReportingCommand {
                             tunnel.state, "\(Int(tunnel.seconds)) s",
                             tunnel.detectionSeconds > 0 ? "\(Int(tunnel.detectionSeconds * 1000)) ms" : "-",
                             "\(tunnel.failures)", "\(tunnel.sent)", "\(tunnel.received)",
+                            tunnel.switching.map { "switching \($0)" } ?? (tunnel.encrypted == true ? "yes" : "no"),
+                            Self.keyAge(of: tunnel),
                         ]
                     }
                 }, none: "no tunnels")
         }
+    }
+
+    /// The age of the older of its two keys.
+    private static func keyAge(of tunnel: TunnelAnswer) -> String {
+        guard let sending = tunnel.sendingKeySeconds, let receiving = tunnel.receivingKeySeconds else {
+            return tunnel.encrypted == true ? "no key" : "-"
+        }
+        return "\(Int(max(sending, receiving))) s"
     }
 }
 

@@ -20,6 +20,8 @@ struct WaitOptions: ParsableArguments {
         if !answer.unreachable.isEmpty { note("not reachable: \(answer.unreachable.joined(separator: ", "))") }
         if answer.lagging.isEmpty { return }
         note("not done within \(waitSeconds) s on \(answer.lagging.joined(separator: ", "))")
+        for (host, reason) in (answer.reasons ?? [:]).sorted(by: <) { note("    \(host): \(reason)") }
+        if answer.reasons != nil { note("the switch goes on by itself when that is mended") }
         throw ExitCode(ExitStatus.failed)
     }
 

@@ -164,7 +164,8 @@ extension Patient {
     init(new directory: NodeDirectory, _ planned: DoctorCommand.PlannedNode) async {
         self.init(name: ClusterCommand.hostName)
         var survey = HostSurvey(name: name, stage: .new, directory: directory.path)
-        survey.ports = HostSurvey.ports(peer: planned.peerPortOrDefault, api: planned.apiPort, hasVXLAN: !planned.isGRE)
+        survey.ports = HostSurvey.ports(
+            peer: planned.peerPortOrDefault, api: planned.apiPort, hasVXLAN: !planned.isGRE && !planned.encrypt)
         examination.hosts = [await survey.measure()]
     }
 

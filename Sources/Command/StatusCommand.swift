@@ -52,6 +52,7 @@ struct StatusCommand: ReportingCommand {
         try output.show(answers) {
             for status in answers {
                 for problem in Self.problems(of: status) { print("problem: \(status.host): \(problem)") }
+                for warning in status.warnings ?? [] { print("warning: \(status.host): \(warning)") }
             }
             for status in answers {
                 print(

@@ -219,6 +219,9 @@ public enum PortSpecification: Sendable, Hashable {
     case gre(local: IPv4Address)
     /// VXLAN tunnels on a UDP port, from and to `local`.
     case vxlan(local: IPv4Address, port: UInt16)
+    /// Encrypted tunnels on a UDP port, at all addresses. Packets for a tunnel without a key are dropped. Adding it again
+    /// gives the same port.
+    case esp(port: UInt16)
     /// An external host that receives copies of frames. Nothing is received from it.
     case collector(Collector)
 }
@@ -280,6 +283,9 @@ public struct DatapathStatistics: Sendable, Equatable {
     public var malformed: UInt64 = 0
     /// Tunnel packets dropped by ``Datapath/setTunnelSources(_:)``.
     public var strangers: UInt64 = 0
+    /// Encrypted packets that weren't authentic, and those with a sequence number that was seen before.
+    public var unauthentic: UInt64 = 0
+    public var replayed: UInt64 = 0
     public var flows: UInt64 = 0
     /// Distinct masks.
     public var masks: UInt64 = 0

@@ -100,7 +100,7 @@ package struct TakenPort: Codable, Sendable {
 /// An interface that Selvage uses, or whose name it needs.
 package struct InterfaceFacts: Codable, Sendable {
     /// The interfaces that the kernel's engine makes: kinds by name.
-    package static let ownKinds = [datapath: "openvswitch", vxlan: "vxlan", "sel-gre": "gretap"]
+    package static let ownKinds = [datapath: "openvswitch", vxlan: "vxlan", "sel-gre": "gretap", "sel-esp": "vxlan"]
     package static let datapath = "selvage"
     static let vxlan = "sel-vxlan"
 

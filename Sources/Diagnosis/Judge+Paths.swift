@@ -133,15 +133,18 @@ extension Judge {
     private func finding(of tunnel: TunnelFacts, on path: PathFacts, from host: HostFacts) -> Finding? {
         let to = path.to
         let place = tunnel.remote == to ? to : "\(to) at \(tunnel.remote)"
-        let thing = (tunnel.isGRE ? "GRE (IP protocol 47)" : "UDP \(VXLAN.port) (VXLAN)") + " of \(place)"
-        let rule = tunnel.isGRE ? "meta l4proto gre" : "udp dport \(VXLAN.port)"
+        let port = tunnel.encryptedPort ?? VXLAN.port
+        let use = tunnel.encryptedPort == nil ? "VXLAN" : "encrypted tunnels"
+        let thing = (tunnel.isGRE ? "GRE (IP protocol 47)" : "UDP \(port) (\(use))") + " of \(place)"
+        let rule = tunnel.isGRE ? "meta l4proto gre" : "udp dport \(port)"
         let blocked = tunnel.probes.flatMap { Self.blocked($0, .tunnel, on: to, thing, rule: rule) }
         guard tunnel.isDown, blocked?.severity != .problem else { return blocked }
         let back = hosts.first { $0.name == to }?.paths.first { $0.to == host.name }?.tunnels.first {
             $0.zone == tunnel.zone
         }
-        // BFD needs both directions, and gets no answer through NAT although the tunnel carries packets.
-        if back?.probes?.measured == 0 || tunnel.isTranslated || back?.isTranslated == true { return blocked }
+        // BFD needs both directions, and gets no answer through NAT although a clear tunnel carries packets.
+        let isMute = tunnel.encryptedPort == nil && (tunnel.isTranslated || back?.isTranslated == true)
+        if back?.probes?.measured == 0 || isMute { return blocked }
         return Finding(
             .problem, .tunnel, on: to, "tunnel to \(place)", "it is down at \(Self.senders)",
             remedy: (tunnel.probes?.bytes ?? 0) > 0
@@ -197,11 +200,12 @@ extension Judge {
         let paths = hosts.flatMap(\.paths)
         let tunnels = paths.flatMap(\.tunnels)
         let sizes = tunnels.compactMap(\.sizing?.bytes)
+        let kind = tunnels.allSatisfy { $0.encryptedPort != nil } ? "encrypted " : ""
         let counts: [(check: Check, count: Int, text: String)] = [
             (.tcp, paths.count { $0.peerPort?.outcome == .open }, "TCP reaches the peer port"),
             (.api, paths.count { $0.apiPort?.outcome == .open }, "TCP reaches the API"),
             (.udp, paths.count { ($0.datagrams?.bytes ?? 0) > 0 }, "UDP reaches the peer port"),
-            (.tunnel, tunnels.count { ($0.probes?.bytes ?? 0) > 0 }, "tunnel packets arrive"),
+            (.tunnel, tunnels.count { ($0.probes?.bytes ?? 0) > 0 }, kind + "tunnel packets arrive"),
             (.mtu, sizes.count, "full packets of \(sizes.min() ?? 0) bytes pass"),
         ]
         for (check, count, text) in counts where count > 0 {

@@ -7,12 +7,14 @@ package enum Carrier: String, Codable, Sendable, CaseIterable {
     case datagram
     case vxlan
     case gre
+    /// UDP to the port of encrypted tunnels.
+    case esp
     /// ICMP echo.
     case ping
 
     package var ipProtocol: UInt8 {
         switch self {
-        case .datagram, .vxlan: IPProtocol.udp
+        case .datagram, .vxlan, .esp: IPProtocol.udp
         case .gre: IPProtocol.gre
         case .ping: IPProtocol.icmp
         }
@@ -51,7 +53,7 @@ package struct Probe: Sendable, Equatable {
 
     /// The packet without its IP header. The checksum of UDP is left at 0.
     ///
-    /// - Parameter ports: those of ``Carrier/datagram``.
+    /// - Parameter ports: the peer ports of both hosts.
     package func bytes(_ carrier: Carrier, _ family: AddressFamily, ports: (from: UInt16, to: UInt16)) -> [UInt8] {
         let length = size - (family == .ipv4 ? 20 : 40)
         var bytes: [UInt8] = []
@@ -59,6 +61,8 @@ package struct Probe: Sendable, Equatable {
         case .datagram: bytes += Self.words(ports.from, ports.to, UInt16(length), 0)
         // Receivers join datagrams of one flow, so each size has a source port of its own.
         case .vxlan: bytes += Self.words(UInt16(49_152 + size % 16_384), VXLAN.port, UInt16(length), 0)
+        case .esp:
+            bytes += Self.words(UInt16(49_152 + size % 16_384), ESP.port(forPeerPort: Int(ports.to)), UInt16(length), 0)
         case .ping: bytes += Self.words(UInt16(Self.echoRequest) << 8, 0, UInt16(nonce & 0xffff), UInt16(size))
         case .gre: break
         }

@@ -47,7 +47,7 @@ extension Destination {
         async let datagrams = direction?.search(.datagram)
         path.tunnels = await tunnels.concurrentMap { tunnel in
             var tunnel = tunnel
-            guard let target = tunnel.target else { return tunnel }
+            guard let target = target(of: tunnel) else { return tunnel }
             tunnel.probes = await Direction(to: target, hear: hear).search(tunnel.carrier, upTo: tunnel.mtu)
             return tunnel
         }

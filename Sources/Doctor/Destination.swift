@@ -50,10 +50,11 @@ package struct Destination: Sendable {
             destination.node = node.id
             destination.isOlder = HostTexts.lacksDoctor(version: node.version)
             destination.tunnels = state.topology.tunnels(from: host, to: node.name).map {
-                TunnelFacts(
+                var tunnel = TunnelFacts(
                     isGRE: $0.zone.encapsulation == .gre, zone: $0.zone.name, local: "\($0.local)",
-                    remote: "\($0.remote)",
-                    mtu: $0.zone.underlayMTU)
+                    remote: "\($0.remote)", mtu: $0.zone.underlayMTU)
+                if $0.zone.encrypts { tunnel.encrypt(peerPort: peer.port) }
+                return tunnel
             }
             return destination
         }
@@ -66,7 +67,7 @@ package struct Destination: Sendable {
         var path = PathFacts(to: name, address: address)
         path.tunnels = await tunnels.concurrentMap { tunnel in
             var tunnel = tunnel
-            guard let target = tunnel.target else { return tunnel }
+            guard let target = target(of: tunnel), target.remote.family == .ipv4 else { return tunnel }
             tunnel.pings = await Direction(to: target) { listener.hear($0) }.search(.ping, upTo: tunnel.mtu)
             return tunnel
         }
@@ -123,15 +124,24 @@ package struct Destination: Sendable {
         guard let remote = IPAddress(address), let peerPort else { return nil }
         return ProbeTarget(remote: remote, ports: (UInt16(clamping: port), UInt16(clamping: peerPort)))
     }
+
+    /// `nil` for a clear tunnel with IPv6, which can't work.
+    func target(of tunnel: TunnelFacts) -> ProbeTarget? {
+        guard let remote = IPAddress(tunnel.remote), remote.family == .ipv4 || tunnel.carrier == .esp else {
+            return nil
+        }
+        return ProbeTarget(
+            local: tunnel.local.flatMap { IPAddress($0) }, remote: remote, ports: (0, UInt16(clamping: peerPort ?? 0)))
+    }
 }
 
 extension TunnelFacts {
-    var carrier: Carrier { isGRE ? .gre : .vxlan }
+    var carrier: Carrier { encryptedPort != nil ? .esp : isGRE ? .gre : .vxlan }
 
-    /// `nil` unless the addresses are of IPv4, as those of all working tunnels are.
-    var target: ProbeTarget? {
-        guard let remote = IPAddress(remote), remote.family == .ipv4 else { return nil }
-        return ProbeTarget(local: local.flatMap { IPAddress($0) }, remote: remote)
+    /// Makes it an encrypted tunnel to a host with this peer port.
+    package mutating func encrypt(peerPort: Int) {
+        isGRE = false
+        encryptedPort = ESP.port(forPeerPort: peerPort)
     }
 }
 

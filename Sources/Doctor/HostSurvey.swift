@@ -44,7 +44,8 @@ package struct HostSurvey: Sendable {
 
     /// Whether a host has VXLAN tunnels.
     package static func hasVXLAN(_ host: String, in topology: Topology) -> Bool {
-        topology.hosts[host]?.tunnelAddresses.keys.contains { topology.zones[$0]?.encapsulation == .vxlan } ?? false
+        topology.hosts[host]?.tunnelAddresses.keys.contains { topology.zones[$0]?.carriers.contains(.vxlan) == true }
+            ?? false
     }
 
     /// Includes the addresses and bound interfaces of the host's node.

@@ -32,6 +32,7 @@ enum ProbeSockets {
     private static let discoverMTU: Int32 = 10  // IP_MTU_DISCOVER
     private static let probeMTU: Int32 = 3  // IP_PMTUDISC_PROBE
     private static let checksumOffset: Int32 = 7  // IPV6_CHECKSUM
+    private static let discoverMTUv6: Int32 = 23  // IPV6_MTU_DISCOVER
 
     private static func open(_ ipProtocol: UInt8, _ family: AddressFamily) throws(SystemError) -> Descriptor {
         let type = Int32(SOCK_RAW.rawValue) | LinuxConstant.closeOnExec | LinuxConstant.nonBlocking
@@ -82,6 +83,7 @@ enum ProbeSockets {
                 try set(socket, 0, discoverMTU, probeMTU)
             } else {
                 try set(socket, LinuxConstant.ipv6Level, checksumOffset, Int32(6))
+                try set(socket, LinuxConstant.ipv6Level, discoverMTUv6, probeMTU)
             }
         } catch {
             outcome.failure = "\(error)"

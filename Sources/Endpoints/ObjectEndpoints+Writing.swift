@@ -105,7 +105,8 @@ extension ObjectEndpoints {
                 draft.put(object)
                 return (object: object, status: status ?? (draft.old(key) == nil ? 201 : 200))
             }
-            let wait = try await node.wait(for: written.revision, ifWantedBy: call)
+            let wait = try await node.wait(
+                for: written.revision, ifWantedBy: call, isOfZones: key.kind == TunnelZone.kind)
             let state = node.replica.state
             // The change was made, even if another has deleted the object since.
             let object = state.topology[key] ?? written.result.object

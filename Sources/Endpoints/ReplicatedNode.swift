@@ -9,6 +9,12 @@ package protocol ReplicatedNode: Sendable {
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
     /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.
     func bindingProblems(_ bindings: [(port: String, place: HostInterface)]) async -> [Problem]
+    /// Problems of hosts that can't switch their encryption. Hosts that don't answer have none.
+    func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem]
+    /// Waits until no zone switches its encryption.
+    ///
+    /// - Returns: the hosts that it still waits for at the end, each with the reason.
+    func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String]
 }
 
 /// Progress of a revision on the cluster's nodes.
@@ -19,6 +25,8 @@ package struct WaitAnswer: Codable, Sendable, Equatable {
     /// Reachable nodes that didn't apply the revision in time.
     package var lagging: [String] = []
     package var unreachable: [String] = []
+    /// The reason for each lagging node that holds up a switch of encryption.
+    package var reasons: [String: String]?
 
     package init(revision: UInt64) { self.revision = revision }
 }

@@ -36,6 +36,7 @@ package enum Schemas {
             Property(
                 "lagging", .array(.string()), required: true, "Running nodes that didn't apply the change in time."),
             Property("unreachable", .array(.string()), required: true, "Nodes that can't be reached."),
+            Property("reasons", .map(.string()), "Why each lagging node holds up a switch of encryption."),
         ])
     package static let change = Schema.named(
         "Change",

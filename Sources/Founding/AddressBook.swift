@@ -31,7 +31,7 @@ package struct HostAddresses: Codable, Sendable, Equatable {
 
     /// Whether the cluster can store it as a node's addresses.
     package var isValid: Bool {
-        splitAddress(peer) != nil && splitAddress(api) != nil && tunnels.values.allSatisfy { IPv4Address($0) != nil }
+        splitAddress(peer) != nil && splitAddress(api) != nil && tunnels.values.allSatisfy { IPAddress($0) != nil }
     }
 
     /// The texts that no other host may have. Nodes may share an IP address if their ports differ.

@@ -60,7 +60,8 @@ package enum Founding {
     ///
     /// - Returns: the cluster's id.
     package static func found(
-        _ node: Node, cluster name: String, in directory: NodeDirectory, lifetime: Int64 = certificateLifetime
+        _ node: Node, cluster name: String, in directory: NodeDirectory, lifetime: Int64 = certificateLifetime,
+        encrypts: Bool = false
     ) throws -> String {
         guard !directory.isInUse else { throw inUse(directory) }
         try directory.create()
@@ -74,7 +75,7 @@ package enum Founding {
             NodeDirectory.Identity(
                 cluster: cluster, clusterName: name, node: identity.node.description, name: node.name,
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
-                isFounder: true, peers: [:]))
+                isFounder: true, peers: [:], encryptedZones: encrypts ? .fromFounding : nil))
         return cluster
     }
 
@@ -246,7 +247,7 @@ package enum Founding {
             NodeDirectory.Identity(
                 cluster: answer.cluster, clusterName: "", node: id.description, name: node.name,
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
-                isFounder: false, peers: answer.peers))
+                isFounder: false, peers: answer.peers, encryptedZones: answer.encryptedZones))
         try? FileManager.default.removeItem(atPath: directory.path + "/joining")
         return (answer.cluster, answer.role)
     }

@@ -3,6 +3,7 @@ import Consensus
 import Foundation
 import Store
 import TLS
+import Topology
 
 /// Files of a node: identity, certificate, trusted authorities, and the databases of the store.
 package struct NodeDirectory: Sendable {
@@ -35,6 +36,7 @@ package struct NodeDirectory: Sendable {
         package var renumbering: [String: HostAddresses]?
         /// The node's addresses that the host has had on an interface. The others are those of a NAT.
         package var localAddresses: [String]?
+        package var encryptedZones: EncryptedZones?
 
         package var id: NodeID { NodeID(UInt64(node, radix: 16) ?? 0) }
         /// Identity as written in certificates.

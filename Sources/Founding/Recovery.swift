@@ -117,6 +117,7 @@ extension Founding {
         identity.cluster = new.identity.cluster
         identity.isFounder = false
         identity.peers = [:]
+        identity.encryptedZones = new.state.topology.encryptedZones
         try directory.write(identity)
         directory.unmark()
         return Recovered(

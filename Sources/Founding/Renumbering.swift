@@ -11,9 +11,9 @@ package struct Renumbering: Sendable, Equatable {
     /// Addresses for nodes and clients, by host. Tunnel addresses that were the same follow.
     package var addresses: [String: IPAddress]
     /// Tunnel addresses by host and zone.
-    package var tunnels: [String: [String: IPv4Address]]
+    package var tunnels: [String: [String: IPAddress]]
 
-    package init(addresses: [String: IPAddress], tunnels: [String: [String: IPv4Address]] = [:]) {
+    package init(addresses: [String: IPAddress], tunnels: [String: [String: IPAddress]] = [:]) {
         self.addresses = addresses
         self.tunnels = tunnels
     }
@@ -40,6 +40,11 @@ package struct Renumbering: Sendable, Equatable {
                         "\(name) has no tunnel address in zone \(zone)",
                         "selvage get hosts shows its zones; a manifest adds one")
                 }
+                guard known.tunnels[zone].flatMap({ IPAddress($0) })?.family == address.family else {
+                    throw NodeError(
+                        "\(address) is of another family than the tunnels of \(name) in zone \(zone)",
+                        "keep the family; a manifest changes it for all hosts at once")
+                }
                 change.tunnels[zone] = address.description
             }
             changes[name] = change
@@ -63,8 +68,8 @@ package struct Renumbering: Sendable, Equatable {
             let pending = change.tunnels[zone]
             let tunnel = IPAddress(pending ?? recorded)
             guard tunnel == ip(change.peer) || pending == nil && tunnel == ip(known.peer) else { continue }
-            // Tunnels are IPv4 only, so they keep their address when the node goes to IPv6.
-            change.tunnels[zone] = address.v4?.description
+            // All hosts of a zone have one family, so tunnels keep their address when the node goes to the other.
+            change.tunnels[zone] = address.family == IPAddress(recorded)?.family ? address.description : nil
         }
         let host = address.family == .ipv6 ? "[\(address)]" : "\(address)"
         change.peer = "\(host):\(splitAddress(change.peer)?.port ?? 0)"

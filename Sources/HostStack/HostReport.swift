@@ -3,7 +3,9 @@
 /// A change by another program to the node's resources on its host, for the operator.
 public struct HostReport: Sendable, Equatable {
     /// The kind of resource that was changed.
-    public enum Kind: String, Sendable, CaseIterable { case datapath, ports, chains, queues, filters, rules, links }
+    public enum Kind: String, Sendable, CaseIterable {
+        case datapath, ports, chains, queues, filters, rules, links, ipsec
+    }
     public var kind: Kind
     public var text: String
 

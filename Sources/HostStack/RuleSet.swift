@@ -4,7 +4,8 @@
 package struct RuleSet: Sendable, Equatable {
     /// Rules in order.
     package struct Chain: Sendable, Equatable {
-        /// As in `filter hook input priority 0`; `nil`: other chains jump here. It never changes for a name.
+        /// Type and place of a base chain, such as `filter hook input priority 0`.
+        /// `nil`: other chains jump here. It never changes for a name.
         package var hook: String?
         package var rules: [String]
 

@@ -29,7 +29,8 @@ extension Supervisor {
                 Founding.Node(
                     name: first, peerAddress: "\(address):\(LabNodes.peerPort)",
                     apiAddress: "\(address):\(LabNodes.apiPort)", tunnelAddress: address), cluster: directory.name,
-                in: NodeDirectory(directory.nodeData(first)))
+                in: NodeDirectory(directory.nodeData(first)),
+                encrypts: manifest.topology.zones["default"]?.encrypts == true)
             newcomers.removeFirst()
             try world.withLock { try startNode(first, &$0) }
             try waitUntilReady([first])
@@ -114,11 +115,12 @@ extension Supervisor {
     }
 
     func startNode(_ host: String, _ world: inout World) throws {
+        let engine = world.manifest?.lab?.userspaceHosts.contains(host) == true ? ["--datapath", "userspace"] : []
         world.nodes[host] = try spawn(
             host,
             [
                 "selvage", "node", "--data", directory.nodeData(host), "--socket", directory.nodeSocket(host),
-            ] + underlayOptions(host, world), &world)
+            ] + engine + underlayOptions(host, world), &world)
     }
 
     private func waitUntilReady(_ hosts: [String]) throws {

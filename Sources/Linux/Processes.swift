@@ -32,7 +32,6 @@ package struct RunningProcess: Sendable {
         return nil
     }
 
-    /// Numeric names in a directory.
     /// The inodes of its sockets.
     package var sockets: [UInt32] {
         Self.numbers(in: "/proc/\(pid)/fd").compactMap { number in
@@ -43,6 +42,7 @@ package struct RunningProcess: Sendable {
         }
     }
 
+    /// Numeric names in a directory.
     private static func numbers(in path: String) -> [Int32] {
         guard let directory = opendir(path) else { return [] }
         defer { closedir(directory) }
@@ -64,6 +64,12 @@ package struct RunningProcess: Sendable {
         // "42 (a name) S ...": the name may contain any character.
         let state = text[text.index(after: end)...].split(separator: " ").first
         return state == "Z" || state == "X" ? nil : String(text[text.index(after: start)..<end])
+    }
+
+    /// The user who started it; `nil` if there is no such process.
+    package var realUser: UInt32? {
+        let line = shortText(of: "/proc/\(pid)/status")?.split(separator: "\n").first { $0.hasPrefix("Uid:") }
+        return line?.split(separator: "\t").dropFirst().first.flatMap { UInt32($0) }
     }
 
     /// Arguments that it was started with; empty if they can't be read.

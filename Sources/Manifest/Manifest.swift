@@ -21,6 +21,8 @@ package struct Manifest: Sendable {
 package struct LabPlan: Sendable, Equatable {
     /// Hosts to make, in order.
     package var hosts: [String] = []
+    /// Hosts that take the userspace engine even if the kernel has openvswitch.
+    package var userspaceHosts: Set<String> = []
     /// Routers between hosts; none: hosts are on switches.
     package var fabric: [String] = []
     /// Machines by the port that they are behind.

@@ -11,9 +11,10 @@ extension ManifestReader {
     mutating func readLab(_ node: Value) {
         var plan = LabPlan()
         let fields = Dictionary(
-            yaml.members(node, "lab", known: ["hosts", "fabric", "machines", "outside", "lans", "expect"]).map {
-                ($0.key, $0.value)
-            },
+            yaml.members(node, "lab", known: ["hosts", "userspace", "fabric", "machines", "outside", "lans", "expect"])
+                .map {
+                    ($0.key, $0.value)
+                },
             uniquingKeysWith: { a, _ in a })
         let zones = ["default"] + topology.zones.keys.filter { $0 != "default" }.sorted()
         if zones.count > LabPlan.mostZones {
@@ -40,6 +41,13 @@ extension ManifestReader {
             }
         }
         if plan.hosts.isEmpty { yaml.mistake(node, "lab", "has no hosts", "write hosts: [h1, h2], or how many") }
+        for item in fields["userspace"]?.items ?? [] {
+            guard let name = yaml.read(.string, item, "lab", "userspace") else { continue }
+            if !plan.hosts.contains(name) {
+                yaml.mistake(item, name, "is no host of the lab", suggestion(name, plan.hosts))
+            }
+            plan.userspaceHosts.insert(name)
+        }
         for item in fields["fabric"]?.items ?? [] {
             guard let name = yaml.read(.string, item, "lab", "fabric"), yaml.name(name, item, "router") else {
                 continue

@@ -43,7 +43,8 @@ package struct ManifestReader {
         if author != nil { reader.keepHosts(usedIn: known) }
         let own = reader.tenants.filter { author == nil || $0 == author }
         let problems = reader.surroundings.check(&reader.topology) {
-            $0.unknownNames(besides: known) + $0.problems(besideOwnedPortsOf: known, tenants: own, deletes: deletes)
+            $0.unknownNames(besides: known) + (assumesCluster ? [] : $0.tunnelProblems(since: known))
+                + $0.problems(besideOwnedPortsOf: known, tenants: own, deletes: deletes)
         }
         problems.forEach(reader.yaml.mistake)
         try reader.yaml.check(file, text)

@@ -91,7 +91,12 @@ package struct ManifestWriter {
             object.manager == nil
                 || includesManaged && ![Topology.cluster, NeutronResource.owner].contains(object.manager)
         else { return nil }
-        return TopologyObject(object.exported(from: topology)).value(style)
+        var value = TopologyObject(object.exported(from: topology)).value(style)
+        // Another cluster would encrypt it, like its zone `default`.
+        if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {
+            value.members.append(.init("encrypt", false))
+        }
+        return value
     }
 
     private mutating func writeFields(_ depth: Int, of key: ObjectKey?) {

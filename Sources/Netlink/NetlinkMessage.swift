@@ -26,6 +26,11 @@ package struct NetlinkMessage: Sendable {
         pad()
     }
 
+    mutating func append(bytes header: [UInt8]) {
+        bytes += header
+        pad()
+    }
+
     /// Appends an attribute of raw bytes.
     package mutating func attribute(_ type: UInt16, bytes payload: some Collection<UInt8>) {
         appendHeader(type, payload.count)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CNetlink
 import Glibc
+import Linux
 import Wire
 
 extension RouteNetlink {
@@ -49,6 +50,21 @@ extension RouteNetlink {
         if mark != 0 { request.attribute(16, mark) }  // RTA_MARK
         var found: Egress?
         try? socket.request(&request, "find the route to \(destination)") { found = Self.egress($0) }
+        return found
+    }
+
+    /// The address that the host sends from to a destination.
+    package func source(toward destination: IPAddress) throws -> IPAddress {
+        var request = routeRequest(
+            family: destination.family == .ipv4 ? AF_INET : AF_INET6, length: destination.family.width)
+        request.attribute(1, bytes: destination.bytes)  // RTA_DST
+        var found: IPAddress?
+        try socket.request(&request, "find a route to \(destination)") { reader in
+            reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
+                if type == 7 { found = IPAddress(bytes: value, destination.family) }  // RTA_PREFSRC
+            }
+        }
+        guard let found else { throw SystemError(EADDRNOTAVAIL, "find an address for packets to \(destination)") }
         return found
     }
 

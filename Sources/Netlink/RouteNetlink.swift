@@ -121,8 +121,11 @@ package struct RouteNetlink: Sendable {
     }
 
     /// Makes a VXLAN interface that gets its tunnel header with each packet.
-    package func addVXLAN(_ name: String, port: UInt16) throws {
+    ///
+    /// - Parameter namespace: a descriptor of another namespace for the interface. Its tunnel packets use this one.
+    package func addVXLAN(_ name: String, port: UInt16, namespace: Int32? = nil) throws {
         var message = linkMessage(16, RouteNetlink.create | RouteNetlink.exclusive)
+        if let namespace { message.attribute(28, UInt32(bitPattern: namespace)) }  // IFLA_NET_NS_FD
         message.attribute(3, name)
         message.nest(18) { info in
             info.attribute(1, "vxlan")

@@ -8,13 +8,13 @@ import Wire
 /// Queues for packets to other hosts. Each has a guaranteed rate, however full the others are.
 public struct UnderlayQueues: Sendable, Equatable {
     /// Addresses that tunnels send from. The interfaces with these addresses get the queues.
-    package var locals: Set<IPv4Address>
+    package var locals: Set<IPAddress>
     /// Maximum rate of each of these interfaces, kbit/s.
     package var rate: UInt32
     /// Guaranteed rate of each queue, kbit/s, by the queue's number, which is at least 2.
     package var guarantees: [UInt16: UInt32]
 
-    package init(locals: Set<IPv4Address>, rate: UInt32, guarantees: [UInt16: UInt32]) {
+    package init(locals: Set<IPAddress>, rate: UInt32, guarantees: [UInt16: UInt32]) {
         (self.locals, self.rate, self.guarantees) = (locals, rate, guarantees)
     }
 
@@ -56,7 +56,7 @@ package final class UnderlayShaper: Sendable {
             let own = UnderlayQueues.major << 16
             let roots = try Self.roots(socket)
             var failure: (any Error)?
-            let interfaces = try Self.interfaces(of: wanted?.locals ?? [], socket, &failure)
+            let interfaces = try Self.interfaces(of: wanted?.locals ?? [], &failure)
             for (index, handle) in roots where handle == own && (!interfaces.contains(index) || made[index] == nil) {
                 do {
                     try Self.request(
@@ -105,37 +105,25 @@ package final class UnderlayShaper: Sendable {
 
     /// The interfaces that have these addresses. An address without an interface is reported, but doesn't affect the others.
     private static func interfaces(
-        of locals: Set<IPv4Address>, _ socket: NetlinkSocket, _ failure: inout (any Error)?
+        of locals: Set<IPAddress>, _ failure: inout (any Error)?
     ) throws -> Set<Int32> {
         if locals.isEmpty { return [] }
-        var message = NetlinkMessage(type: 22, flags: 0)
-        message.append(
-            ifaddrmsg(ifa_family: UInt8(AF_INET), ifa_prefixlen: 0, ifa_flags: 0, ifa_scope: 0, ifa_index: 0))
-        let addresses = try socket.list(message, "list addresses") { reader -> (IPv4Address, Int32)? in
-            guard reader.payload.count >= 8 else { return nil }
-            var local: IPv4Address?
-            reader.forEachAttribute(from: 8) { type, value in
-                // IFA_LOCAL
-                if type == 2, let bits = value.number(UInt32.self) {
-                    local = IPv4Address(bits: UInt32(bigEndian: bits))
-                }
-            }
-            return local.map { ($0, reader.payload.loadUnaligned(fromByteOffset: 4, as: Int32.self)) }
-        }
-        let found = Dictionary(addresses, uniquingKeysWith: { _, last in last })
-        let links = try RouteNetlink().links()
+        let route = try RouteNetlink()
+        let links = try route.links()
+        let addresses = try route.addresses(of: links)
         var interfaces: Set<Int32> = []
-        for address in locals.sorted(by: { $0.bits < $1.bits }) {
-            guard let index = found[address] else {
+        for address in locals.sorted() {
+            let name = addresses.last { $0.own == address }?.link
+            guard let link = links.first(where: { $0.name == name }) else {
                 failure = SystemError(EADDRNOTAVAIL, "find the interface of \(address)")
                 continue
             }
-            if let link = links.first(where: { $0.index == index }), link.flags & UInt32(IFF_LOOPBACK.rawValue) != 0 {
+            if link.flags & UInt32(IFF_LOOPBACK.rawValue) != 0 {
                 failure = SystemError(
                     EADDRNOTAVAIL, "find the interface of tunnels from \(address): the address is on \(link.name)")
                 continue
             }
-            interfaces.insert(index)
+            interfaces.insert(link.index)
         }
         return interfaces
     }

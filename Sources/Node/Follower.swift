@@ -12,6 +12,7 @@ final class Follower: NodeService {
     private let agent: Agent
     private let replica: Replica
     private let identityFile: IdentityFile
+    private let events: NodeEvents
     private let takeOverPorts: @Sendable () -> Void
     private let thread: SerialThread
     private let updates: PacedJob
@@ -29,6 +30,7 @@ final class Follower: NodeService {
     init(_ context: NodeContext) throws(SystemError) {
         (agent, replica, takeOverPorts) = (context.agent, context.replica, context.takeOverPorts)
         identityFile = context.identityFile
+        events = context.events
         thread = try SerialThread("sel-follow")
         updates = try PacedJob(on: thread)
     }
@@ -56,8 +58,10 @@ final class Follower: NodeService {
             progress.withLock { !$0.waiters.isEmpty }
         } _: { [self] in
             let topology = identityFile.topology(of: replica.state)
+            let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
             agent.apply(
                 topology.withOutside(on: agent.host).withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
+            if hasOtherTunnels { events.post(.tunnelsChanged) }
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision
                 let ready = progress.waiters.filter { $0.revision <= topology.revision }

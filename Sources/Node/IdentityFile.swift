@@ -28,6 +28,7 @@ final class IdentityFile: Sendable {
     }
 
     var current: NodeDirectory.Identity { state.withLock { $0.identity } }
+    var isSaved: Bool { state.withLock { !$0.isUnsaved } }
 
     /// Takes effect at once. The file follows.
     func edit(_ change: (inout NodeDirectory.Identity) -> Void) {
@@ -53,9 +54,10 @@ final class IdentityFile: Sendable {
     }
 
     /// The topology to forward by. It has the pending tunnel addresses, so that hosts that got them reach each other
-    /// without a majority.
+    /// without a majority. Its encryption is never older than the file's.
     func topology(of cluster: ClusterState) -> Topology {
         var topology = cluster.topology
+        state.withLock { $0.identity.encryptedZones }?.enforce(in: &topology)
         guard let changes = state.withLock({ $0.forwardsAhead ? $0.identity.changes : nil }) else { return topology }
         let recorded = AddressBook(cluster)
         let book = recorded.changed(by: changes)

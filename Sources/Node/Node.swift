@@ -2,6 +2,7 @@
 import API
 import Agent
 import Datapath
+import Encryption
 import Founding
 import Gateway
 import HostSide
@@ -17,7 +18,7 @@ import Topology
 package struct NodeConfiguration: Sendable {
     /// Choice of the datapath engine.
     package enum DatapathChoice: String, Sendable, CaseIterable {
-        /// The kernel's engine if it is available, otherwise the userspace engine.
+        /// The kernel's engine if it is available and can encrypt what it has to, otherwise the userspace engine.
         case auto
         /// The kernel's engine. The node doesn't start without it.
         case kernel
@@ -36,6 +37,8 @@ package struct NodeConfiguration: Sendable {
     package var underlay: UnderlayPlan?
     /// Lifetime of the certificates that this node signs, seconds.
     package var certificateLifetime = Founding.certificateLifetime
+    /// Age at which the keys of tunnels change, nanoseconds.
+    package var tunnelKeyLifetime = KeyExchange.standardLifetime
     /// The refusal that made the node start again, if it did.
     package var outdatedStart: OutdatedStart?
 
@@ -77,20 +80,23 @@ package final class Node: Sendable {
         let machines = MachineService(context, follower)
         let exporter = FlowExporter(context)
         let host = try HostService(context)
+        let keys = KeyService(context)
+        let encryption = EncryptionSwitch(context, follower, keys)
         let reports = NodeReports(
             context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
-            exporter: exporter, host: host, threads: try ReportThreads())
+            exporter: exporter, host: host, keys: keys, threads: try ReportThreads())
         let segments = SegmentWatch(context, flowState)
         let boundary = try BoundaryService(context)
         responder = NodeResponder(
             context: context, follower: follower, host: host, boundary: boundary, flowState: flowState,
-            gateway: gateway, reports: reports, examiner: NodeExaminer(context))
+            gateway: gateway, keys: keys, encryption: encryption, reports: reports,
+            examiner: NodeExaminer(context, keys))
         server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
-            follower, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
+            follower, keys, encryption, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
             peers, try MonitorService(context, flowState, peers), MonitorPortService(context, flowState, peers),
             ServiceWatch(context, flowState, segments), segments, vxlan,
-            PathWatch(context, flowState),
+            PathWatch(context, flowState, keys),
             gateway, machines, ArrivalService(context), CollectorService(context), host, exporter,
             try Housekeeping(context, flowState, server), RemovalWatch(context),
             AddressService(context), AddressWatch(context),

@@ -27,6 +27,7 @@ final class NodeContext: Sendable {
     let underlay: UnderlayDaemon?
     /// Keeps the stand-in of an earlier run forwarding, if there is one.
     private let standIn: StandIn.Hold?
+    let datapath: any EncryptingDatapath
     let agent: Agent
     let events: NodeEvents
     /// Monotonic nanoseconds.
@@ -74,9 +75,19 @@ final class NodeContext: Sendable {
         let rules = RuleLogger(host: identity.name, thread: try SerialThread("sel-rules"), say: say)
         let events = NodeEvents()
         self.events = events
+        var encrypted = replica.state.topology.encryptedFamilies(of: identity.name)
+        // A new node has no topology yet.
+        if identity.encryptedZones?.clear.contains("default") == false,
+            let address = identity.tunnelAddress.flatMap({ IPAddress($0) })
+        {
+            encrypted.insert(address.family)
+        }
+        datapath = try Self.openDatapath(configuration, encrypting: encrypted, say)
         agent = try Agent(
-            host: identity.name, datapath: try Self.openDatapath(configuration, say),
-            boundary: try HostBoundary(file: configuration.directory.interfacesFile), logRule: { rules.write($0) },
+            host: identity.name, datapath: datapath,
+            boundary: try HostBoundary(file: configuration.directory.interfacesFile),
+            encryptedPort: ESP.port(forPeerPort: try listeningAddress(for: identity.peerAddress).port),
+            logRule: { rules.write($0) },
             forwardQuestion: { events.post(.nameAsked($0)) }, onPortsWanted: { events.post(.portsWanted) },
             onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
         replica.onStart { events.post(.clusterChanged) }
@@ -90,8 +101,9 @@ final class NodeContext: Sendable {
     /// Ends what has forwarded since the last run, unless it is the kernel datapath that this run goes on with. Machines are cut off
     /// from now until the ports are open, so call this as late as possible.
     func takeOverPorts() {
-        standIn?.release()
-        guard agent.datapath.kind == .userspace else { return }
+        let keys = standIn?.release() ?? []
+        guard let userspace = datapath as? UserspaceDatapath else { return }
+        DroppedErrors.attempt("encrypted tunnels wait for new keys") { try userspace.inherit(keys) }
         do {
             if try KernelDatapath.removeRemains(of: KernelDatapath.standardName) {
                 say("removed the kernel datapath that an earlier run left")
@@ -150,9 +162,11 @@ final class NodeContext: Sendable {
     private static func bootstrap(
         _ directory: NodeDirectory, _ identity: NodeDirectory.Identity, _ certificates: Certificates
     ) throws -> [Transaction.Operation] {
+        var zone = TunnelZone(name: "default", encapsulation: .ofNewClusters)
+        if identity.encryptedZones != nil { zone.encryptAtOnce() }
         var operations: [Transaction.Operation] = [
             .setCluster(ClusterRecord(id: identity.cluster, name: identity.clusterName)),
-            .put(TopologyObject(TunnelZone(name: "default", encapsulation: .ofNewClusters))),
+            .put(TopologyObject(zone)),
             .put(TopologyObject(TenantDefaults())),
             .put(TopologyObject(Topology().host(identity.name, at: identity.tunnelAddress))),
         ]
@@ -173,12 +187,18 @@ final class NodeContext: Sendable {
     }
 
     /// Opens the configured engine.
-    private static func openDatapath(_ configuration: NodeConfiguration, _ say: @escaping @Sendable (String) -> Void)
-        throws -> any Datapath
+    private static func openDatapath(
+        _ configuration: NodeConfiguration, encrypting families: Set<AddressFamily>,
+        _ say: @escaping @Sendable (String) -> Void
+    )
+        throws -> any EncryptingDatapath
     {
         if configuration.datapath != .userspace {
             do {
+                if configuration.datapath == .auto { try KernelDatapath.requireEncryption(in: families) }
                 return try KernelDatapath(name: KernelDatapath.standardName)
+            } catch let obstacle as EncryptionObstacle {
+                say("warning: using the userspace datapath, because the kernel \(obstacle.reason)")
             } catch let error as SystemError {
                 if configuration.datapath == .kernel { throw error }
                 say("using the userspace datapath: \(error)")

@@ -39,6 +39,8 @@ extension NodeService {
 enum NodeEvent: Sendable {
     /// The replica has a new topology. The agent may not use it yet.
     case topologyChanged
+    /// The agent has applied other hosts or zones.
+    case tunnelsChanged
     /// Leases of port blocks changed.
     case leasesChanged
     /// Nodes or secrets of the cluster changed, or a node restarted.

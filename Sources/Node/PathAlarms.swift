@@ -11,6 +11,8 @@ package struct PathAlarms {
     package var tunnels: [TunnelReport]
     /// `nil` if the host has no node.
     package var stream: StateStream.Status?
+    /// The ports for encrypted tunnels, of both hosts.
+    package var encryptedPorts: Set<UInt16> = []
 
     /// Time for which a tunnel is down before the alarm. By then it is known whether the host's node still answers.
     private static let downSeconds = 3.0
@@ -45,7 +47,7 @@ package struct PathAlarms {
     }
 
     private func alarm(for tunnel: TunnelReport) -> Alarm {
-        let service = tunnel.encapsulation == "gre" ? "IP protocol 47 (GRE)" : "UDP \(VXLAN.port)"
+        let service = tunnel.service(encryptedPorts: encryptedPorts)
         let down = "the tunnel to \(host) (\(tunnel.remote)) is down"
         if tunnels.contains(where: { $0.state == .up }) {
             return Alarm(
@@ -106,5 +108,13 @@ package struct PathAlarms {
         return Alarm(
             .datagrams, about: host, "\(host) gets no datagrams from here, although TCP works, \(meanwhile)",
             remedy: "open UDP \(ports.other) on \(host), and on the way there")
+    }
+}
+
+extension TunnelReport {
+    /// The packets that firewalls must let pass, in words.
+    func service(encryptedPorts: Set<UInt16>) -> String {
+        if isEncrypted { return "UDP " + encryptedPorts.sorted().map(\.description).joined(separator: " and ") }
+        return encapsulation == "gre" ? "IP protocol 47 (GRE)" : "UDP \(VXLAN.port)"
     }
 }

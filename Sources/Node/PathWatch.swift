@@ -12,10 +12,12 @@ import Topology
 final class PathWatch: NodeService {
     private let context: NodeContext
     private let flowState: StateService
+    private let keys: KeyService
 
     private static let interval = Duration.seconds(1)
 
-    init(_ context: NodeContext, _ flowState: StateService) {
+    init(_ context: NodeContext, _ flowState: StateService, _ keys: KeyService) {
+        self.keys = keys
         self.context = context
         self.flowState = flowState
     }
@@ -30,6 +32,8 @@ final class PathWatch: NodeService {
         let streams = flowState.stream.statuses(now: monotonicNanoseconds())
         let nodes = Dictionary(state.nodes.values.map { ($0.name, $0) }) { first, _ in first }
         let raised = Set(context.alarms.all.filter { $0.kind == .tunnels }.map(\.subject))
+        // Their own alarm names the cause.
+        let keyless = Set(context.alarms.all.filter { $0.kind == .keys }.map(\.subject))
         let ownPort = splitAddress(context.identity.peerAddress)?.port ?? 0
         let hasSecret = flowState.hasActiveSecret
         var ofTunnels: [Alarm?] = []
@@ -38,9 +42,15 @@ final class PathWatch: NodeService {
             let node = nodes[host]
             // A host may be declared long before it joins.
             if node == nil, state.topology.ports.bound(to: host).isEmpty { continue }
-            let alarms = PathAlarms(
+            var alarms = PathAlarms(
                 host: host, tunnels: tunnels[host] ?? [], stream: node.flatMap { streams[PeerID($0.id.value)] })
-            ofTunnels.append(alarms.tunnelAlarm(isRaised: raised.contains(host)))
+            for (index, tunnel) in alarms.tunnels.enumerated() where tunnel.isEncrypted {
+                alarms.tunnels[index].remote = keys.destination(for: tunnel.remote)
+            }
+            alarms.encryptedPorts = Set([context.agent.encryptedPort, node?.encryptedPort].compactMap(\.self))
+            if !keyless.contains(host) || alarms.stream?.isAnswering != true {
+                ofTunnels.append(alarms.tunnelAlarm(isRaised: raised.contains(host)))
+            }
             guard let address = node.flatMap({ splitAddress($0.peerAddress) }) else { continue }
             ofDatagrams.append(alarms.datagramAlarm(ports: (ownPort, address.port), hasSecret: hasSecret))
         }

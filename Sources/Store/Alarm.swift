@@ -37,6 +37,8 @@ package struct Alarm: Hashable, Sendable {
         case translatedSources = "translated-sources"
         // Packets.
         case tunnels
+        case keys
+        case encryption
         case datagrams
         case uplinks
         case withdrawn
@@ -54,7 +56,7 @@ package struct Alarm: Hashable, Sendable {
         /// and what is a tenant's matter.
         package var isClusterAlarm: Bool {
             switch self {
-            case .leader, .reserve, .tunnels, .withdrawn, .segment, .pool, .published: false
+            case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published: false
             default: true
             }
         }

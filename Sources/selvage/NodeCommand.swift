@@ -36,6 +36,7 @@ struct NodeCommand: AsyncParsableCommand {
     )
     var underlay: String?
     @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
+    @Option(help: .hidden) var tunnelKeyMilliseconds: UInt32?
 
     mutating func validate() throws {
         if !(1...64).contains(threads) { throw ValidationError("--threads: use 1 to 64") }
@@ -60,6 +61,9 @@ struct NodeCommand: AsyncParsableCommand {
         configuration.threads = threads
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds
+        if let tunnelKeyMilliseconds {
+            configuration.tunnelKeyLifetime = UInt64(max(20, tunnelKeyMilliseconds)) * 1_000_000
+        }
         configuration.underlay = try configuration.directory.underlayFile(underlay).map {
             try ManifestReader.readUnderlay(path: $0)
         }

@@ -32,7 +32,7 @@ import Wire
         )
     }
 
-    private func end(_ encapsulation: TunnelZone.Encapsulation, _ address: UInt32) -> TunnelEnd {
+    private func end(_ encapsulation: TunnelZone.Carrier, _ address: UInt32) -> TunnelEnd {
         TunnelEnd(encapsulation: encapsulation, local: IPAddress(IPv4Address(bits: address)))
     }
 

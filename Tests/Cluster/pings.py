@@ -7,14 +7,14 @@ from cluster import wait_for
 
 
 class Pings:
-    """Fifty pings a second from a machine to an address. Late answers count, so a busy machine loses none."""
+    """Pings from a machine to an address, by default fifty a second. Late answers count, so a busy machine loses none."""
 
-    def __init__(self, machine, address, file):
+    def __init__(self, machine, address, file, options=("-i", "0.02")):
         self.file = file
         # Sequence numbers at which each step of the test began, with its name and whether it may lose pings.
         self.steps = []
         with open(file, "w") as output:
-            self.process = subprocess.Popen(machine.command("ping", "-n", "-i", "0.02", address), stdout=output)
+            self.process = subprocess.Popen(machine.command("ping", "-n", *options, address), stdout=output)
         wait_for(self.answers, 30, f"an answer of {address}")
 
     def answers(self):

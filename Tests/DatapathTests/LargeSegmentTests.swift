@@ -118,6 +118,7 @@ import Wire
             joiner.add(
                 TunneledFrame(
                     start: start, count: frame.count, headroom: 0, tailroom: room - frame.count, id: 5, source: 1,
+                    destination: 0,
                     mtu: mtu), take)
         }
         joiner.finish(take)

@@ -74,6 +74,9 @@ final class Site: ReplicatedNode {
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer { WaitAnswer(revision: revision) }
 
     /// Hosts here depend on `eth0`.
+    func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem] { [] }
+    func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String] { [:] }
+
     func bindingProblems(_ bindings: [(port: String, place: HostInterface)]) async -> [Problem] {
         bindings.filter { $0.place.interface == "eth0" }.map { Problem($0.port, "would cut its host off", remedy: "") }
     }

@@ -72,6 +72,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = GRE.parse(bytes.bytes)
         _ = VXLAN.parse(bytes.bytes)
         fuzzDoctor(Array(bytes))
+        fuzzEncryption(Array(bytes))
     case 2: _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
     case 3:
         if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes)), file: "fuzz") {

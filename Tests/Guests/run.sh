@@ -1,6 +1,8 @@
 #!/bin/bash
 # The lane of real hosts: two Debian guests with Selvage as their service. They boot once; the checks share them.
 #   run.sh BINARY [traffic | doctor | neighbors]     all unless named
+#   run.sh BINARY encryption [SCENE...]              Tests/Encryption, in guests of its own
+#   run.sh BINARY mishaps [SEED...]                  encrypted labs of Tests/Mishaps in one guest, with both engines
 set -u
 binary=$(realpath "$1") parts=${2:-traffic doctor neighbors}
 cd "$(dirname "$0")" || exit
@@ -10,5 +12,13 @@ trap 'code=$?; rm -rf "$work"; exit $code' EXIT
 trap 'exit 130' INT TERM HUP
 image=$(./image ../../.build/guests) || exit
 make -C ../.. BIN="$binary" BUILT=1 DESTDIR="$work/root" install >"$work/install" 2>&1 || { cat "$work/install"; exit 1; }
+install -D -t "$work/root/opt/mishaps" ../Mishaps/*.py
 tar -cf "$work/cargo" -C "$work/root" . || exit
+if [ "$parts" = encryption ]; then
+    REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"
+    exit
+elif [ "$parts" = mishaps ]; then
+    ./boot "$image" "$work/cargo" 1 ./mishaps.sh "${@:3}"
+    exit
+fi
 ./boot "$image" "$work/cargo" 2 bash -c 'status=0; ./founding.sh || exit; for part; do "./$part.sh" || status=1; done; exit $status' run $parts

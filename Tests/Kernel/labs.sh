@@ -7,7 +7,9 @@ failed=0
 refuses_nothing() { "$SELVAGE" datapath --lab "$1" >"$TMPDIR/counters" && ! grep 'last refusal' "$TMPDIR/counters" >>"$TMPDIR/out"; }
 for example in cluster-examples/*.yaml; do
     name=$(basename "$example" .yaml)
-    if timeout 60 "$SELVAGE" lab up "$example" --lab "$name" >"$TMPDIR/out" 2>&1 && grep -q ' kernel datapath' "$TMPDIR/out" &&
+    # This kernel has no xfrm interfaces, so hosts that have to encrypt take the other engine.
+    engine=kernel; [ "$name" != encrypted ] || engine=userspace
+    if timeout 60 "$SELVAGE" lab up "$example" --lab "$name" >"$TMPDIR/out" 2>&1 && grep -q " $engine datapath" "$TMPDIR/out" &&
         refuses_nothing "$name"; then
         echo "ok      $name: $(grep 'as expected\.' "$TMPDIR/out")"
     else

@@ -37,13 +37,14 @@ SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --fil
 run bash restart.sh
 run bash others.sh
 run bash expired.sh
+run /usr/bin/python3 -B ../Encryption/encryption.py "$SELVAGE" unable
 [ -n "$depth" ] || DATAPATH=kernel STEPS=11 CASES=no run bash ../Lab/boundary.sh "$SELVAGE"
 run bash offloads.sh userspace
 export DATAPATH=kernel
 if [ -n "$depth" ]; then
     STEPS=33 run bash ../Lab/boundary.sh "$SELVAGE"
     for _ in 1 2 3 4 5 6; do
-        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" $((RANDOM * 32768 + RANDOM)) --engine kernel --slowness 3 --ways no
+        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" $((RANDOM * 32768 + RANDOM)) --engine kernel --slowness 3 --ways no --encrypt no
     done
     run bash two-hosts.sh gre
     run bash two-hosts.sh vxlan

@@ -50,7 +50,7 @@ together() {
 # Each run has another daemon for uplinks that fail, and the other one for sessions that go wrong.
 if [ $((RANDOM % 2)) = 0 ]; then daemon=bird other=frr; else daemon=frr other=bird; fi
 # Without root tunnels, uplinks and VLANs are made by other means.
-differing="two-tenants multihomed routed-underlay vlan-trunk"
+differing="encrypted two-tenants multihomed routed-underlay vlan-trunk"
 
 quiet_labs() {
     local cluster names file name

@@ -2,6 +2,7 @@
 import ArgumentParser
 import ClusterSimulation
 import Consensus
+import Encryption
 import Glibc
 
 /// Lives of simulated clusters, one a seed.
@@ -12,6 +13,7 @@ struct Simulator: AsyncParsableCommand {
 
     @Flag(help: "Lives of clusters that carry connections, instead of those that agree on what is drawn.") var flows =
         false
+    @Flag(help: "Lives of hosts that exchange the keys of their tunnels.") var keys = false
     @Flag(help: "What a cluster of very many hosts costs, by --hosts, --rate, --seconds, --loss and --connections.")
     var scale = false
     @Option(help: "With --scale: new connections a second, of all hosts.") var rate = 10_000.0
@@ -47,6 +49,10 @@ struct Simulator: AsyncParsableCommand {
     private func live(_ seed: UInt64, _ faults: [String], say: @escaping @Sendable (String) -> Void = { _ in })
         -> Outcome
     {
+        if keys {
+            let world = KeyWorld(seed: seed, mutation: faults.first.flatMap(KeyExchange.Mutation.init), say: say)
+            return (world.live(), world.counts)
+        }
         if flows {
             let world = FlowWorld(seed: seed, hosts: hosts, bugs: Set(faults.compactMap(FlowWorld.Bug.init)), say: say)
             world.watched = watched
@@ -69,7 +75,8 @@ struct Simulator: AsyncParsableCommand {
             try Scale(hosts: hosts ?? 1000, rate: rate, seconds: seconds, loss: loss, connections: connections).run()
             return
         }
-        let known = flows ? FlowWorld.Bug.allCases.map(\.rawValue) : Fault.allCases.map(\.rawValue)
+        var known = flows ? FlowWorld.Bug.allCases.map(\.rawValue) : Fault.allCases.map(\.rawValue)
+        if keys { known = KeyExchange.Mutation.allCases.map(\.rawValue) }
         for name in fault where !known.contains(name) { throw ValidationError("no such bug: \(name)") }
         if watch != nil, watched == nil || replay == nil || !flows {
             throw ValidationError("--watch CLIENT:PORT tells of one life: give --flows and --replay, too")
@@ -102,7 +109,7 @@ struct Simulator: AsyncParsableCommand {
         }
         let found = await lives(fault, tellsCounts: true)
         for failure in found.prefix(5) {
-            let mode = (flows ? " --flows" : "") + (hosts.map { " --hosts \($0)" } ?? "")
+            let mode = (keys ? " --keys" : flows ? " --flows" : "") + (hosts.map { " --hosts \($0)" } ?? "")
             print(
                 "seed \(failure.seed): \(failure.violation)\n    .build/release/selvage-sim\(mode) --replay \(failure.seed)"
             )

@@ -146,6 +146,21 @@ import Wire
         ]
     }
 
+    /// The fields that format 7 adds, and a host with IPv6.
+    private static var commandsOfFormat7: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.4.0", format: 7)
+        var zone = TunnelZone(name: "far", encapsulation: .vxlan)
+        zone.encrypts = true
+        var host = Topology().host("far1", at: nil)
+        host.tunnelAddresses["far"] = IPAddress("2001:db8::1")
+        let steps = sequence(first: zone, next: \.afterNextStep).map {
+            Transaction(time: 1800, operations: [.put(TopologyObject($0)), .put(TopologyObject(host))])
+        }
+        return [Transaction(time: 1800, operations: [.putNode(node), .setFormat(7)])] + steps
+    }
+
     private static func entries(_ version: String) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -156,8 +171,8 @@ import Wire
                         [.init(NodeID(1), .voter), .init(NodeID(2), .joining), .init(NodeID(3), .learner)],
                         outgoing: [NodeID(1)]))),
         ]
-        for command in commands + (version >= "5" ? commandsOfFormat5 : []) + (version >= "6" ? commandsOfFormat6 : [])
-        {
+        let formats = [("1", commands), ("5", commandsOfFormat5), ("6", commandsOfFormat6), ("7", commandsOfFormat7)]
+        for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
         }
         return entries
@@ -195,7 +210,8 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1", "5", "6"]) func `the log and the snapshot of a version are read, and make the same state`(
+    @Test(arguments: ["1", "5", "6", "7"])
+    func `the log and the snapshot of a version are read, and make the same state`(
         _ version: String
     ) throws {
         if let wanted = ProcessInfo.processInfo.environment["SELVAGE_WRITE_FIXTURES"], wanted == version {
@@ -213,7 +229,8 @@ import Wire
         #expect(summary.cluster == "c1" && read.topology == state.topology && read.members == state.members)
     }
 
-    @Test(arguments: ["1", "5", "6"]) func `this version still writes what earlier ones wrote`(_ version: String) throws
+    @Test(arguments: ["1", "5", "6", "7"]) func `this version still writes what earlier ones wrote`(_ version: String)
+        throws
     {
         let directory = temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }

@@ -47,6 +47,14 @@ package struct PacketCounts: Counts {
             "tunnel packets of strangers", { $0.strangers },
             Metric("selvage_tunnel_strangers_total", "Tunnel packets dropped because their source is no host.")),
         Counter(
+            "encrypted packets refused", { $0.datapath?.unauthentic },
+            Metric("selvage_tunnel_refused_total", "Packets at the port of encrypted tunnels that weren't authentic.")),
+        Counter(
+            "encrypted packets replayed", { $0.datapath?.replayed },
+            Metric(
+                "selvage_tunnel_replayed_total",
+                "Encrypted packets whose sequence number was seen before, or is too old.")),
+        Counter(
             "held for state", { $0.threads.held }, held("held"),
             help: "Packets that waited while other hosts were queried for their connection."),
         Counter(

@@ -52,6 +52,7 @@ func describe(_ specification: PortSpecification) -> String {
     case .interface(let name): name
     case .gre(let local): "gre on \(local)"
     case .vxlan(let local, let port): "vxlan on \(local):\(port)"
+    case .esp(let port): "encrypted tunnels on port \(port)"
     case .collector(let collector):
         switch collector.encapsulation {
         case .gre(let key): "copies by gre to \(collector.remote), key \(key)"

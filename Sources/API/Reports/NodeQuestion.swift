@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Encryption
 import Endpoints
 import Fields
 import FoundationEssentials
@@ -30,7 +31,7 @@ package enum Questions {
     ) { node, _ in ReplicationAnswer(node) }
     package static let tunnels = NodeQuestion(
         "tunnels", "Status of the tunnels from a node's host to the other hosts.", on: .status
-    ) { node, _ in TunnelAnswer.all(node.agent) }
+    ) { node, _ in TunnelAnswer.all(node) }
     package static let uplinks = NodeQuestion(
         "uplinks", "Uplinks of a node's host, and their BGP sessions.", on: .status,
         gather: { await $0.daemons() }, answer: { UplinkAnswer.all($0.agent, daemons: $1) })
@@ -74,6 +75,7 @@ package protocol ReportSource: Sendable {
     var uptimeSeconds: Double { get }
     /// Reasons why the cluster refused to store the MACs of machines.
     var machineProblems: [PortPath: String] { get }
+    var tunnelKeys: [InnerAddresses: KeyExchange.Status] { get }
 
     /// The host's routing daemons, by ``UplinkAnswer/port``.
     func daemons() async -> [String: DaemonStatus]

@@ -26,6 +26,8 @@ package struct StatusAnswer: Codable, Sendable {
     package var problems: [String]
     /// Those of the problems that are alarms, for programs. Nodes before 0.4.0 have no such list.
     package var alarms: [RaisedAlarm]?
+    /// Risks that an operator may have chosen. They are no problems.
+    package var warnings: [String]?
 
     /// An ``Alarm``. Its kind is text, because newer nodes may have more kinds.
     package struct RaisedAlarm: Codable, Sendable {
@@ -90,6 +92,7 @@ extension StatusAnswer {
         alarms = raised.map {
             RaisedAlarm(kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy)
         }
+        self.warnings = topology.clearTunnelWarnings(at: agent.host)
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes
         for peer in replica?.peers ?? [] {

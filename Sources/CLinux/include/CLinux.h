@@ -74,6 +74,10 @@ int cl_connect_ipv4(int fd, uint32_t remote_ipv4);
 int cl_udp_socket(uint32_t local_ipv4, uint16_t port, int buffer_size);
 // Sends from a port that the kernel chooses, and hears nothing.
 int cl_udp_sender(uint32_t local_ipv4, int buffer_size);
+// A UDP socket at all addresses of both families, for encrypted tunnels.
+int cl_esp_socket(uint16_t port, int buffer_size);
+// A UDP socket at all addresses of a family, whose ESP packets go to the kernel's IPsec for as long as it is open.
+int cl_xfrm_socket(bool is_ipv6, uint16_t port);
 int cl_receive(int fd, struct cl_message *messages, unsigned count);
 int cl_send(int fd, struct cl_message *messages, unsigned count);
 // The VLAN tag that a packet socket took off a frame: tpid << 16 | tci, or -1.
@@ -83,6 +87,8 @@ int cl_gro_size_of(const struct cl_message *message);
 // Writes the control messages that say IP_TOS and SO_PRIORITY of one datagram, of what is not 0; at most 48 bytes. Returns their
 // length.
 size_t cl_put_header(void *control, uint8_t tos, uint32_t priority);
+// The same with a source address of either family, in network order: 88 bytes at most.
+size_t cl_put_header_from(void *control, bool is_ipv6, const void *source, uint8_t tos, uint32_t priority);
 // Writes the control message that has the kernel cut a datagram into many of a size (UDP_SEGMENT); returns its length.
 size_t cl_put_segment_size(void *control, uint16_t size);
 size_t cl_segment_size_length(void);
@@ -92,6 +98,8 @@ int cl_mtu_at(uint32_t local_ipv4);
 bool cl_takes_priority(void);
 // Fills a struct sockaddr_in of 16 bytes.
 void cl_ipv4_address(void *storage, uint32_t address, uint16_t port);
+// Writes a socket address of either family, 28 bytes at most, and returns its length. `address` is in network order.
+uint32_t cl_socket_address(void *storage, bool is_ipv6, const void *address, uint16_t port);
 
 // A UDP socket at a port of all addresses, of both families where the host has both; stores the family.
 enum { CL_ADDRESS_SIZE = 28 };

@@ -16,6 +16,7 @@ extension KernelDatapath {
             state.removers.formUnion(monitor?.removers(of: name) ?? [])
             guard !state.threads.isEmpty else { return damage }
             if let report = reportLoss(&state) { damage.reports.append(report) }
+            if let report = encryption.repair() { damage.reports.append(report) }
             damage.note(shaper.change())
             guard let attached = attachedPorts(&state, &damage) else { return damage }
             let interfaces = state.ports.map { (PortNumber($0.key), $0.value.interface) }

@@ -25,6 +25,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     let chains = ChainKeeper()
     let monitor: DatapathMonitor?
     let shaper = UnderlayShaper()
+    let encryption = KernelKeys()
     private let workers: [KernelWorker]
     struct Port {
         var specification: PortSpecification
@@ -110,7 +111,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         stop()
         try state.withLock { _ in
             try control.remove(name)
-            try KernelDatapath.removeTunnels()
+            try KernelDatapath.removeTunnels(encryption)
         }
     }
 
@@ -129,14 +130,15 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 // The interface belongs to no datapath.
             }
         }
-        return try removeTunnels() || hasRemains
+        return try removeTunnels(KernelKeys()) || hasRemains
     }
 
     @discardableResult
-    private static func removeTunnels() throws -> Bool {
+    private static func removeTunnels(_ encryption: KernelKeys) throws -> Bool {
         let route = try RouteNetlink()
         let own = try route.links().map(\.name).filter(isOwn)
         for interface in own { try route.remove(interface) }
+        try encryption.end()
         return !own.isEmpty
     }
 
@@ -147,7 +149,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     private static let collectorPrefix = "sel-m-"
     /// Whether this engine makes interfaces of this name.
     static func isOwn(_ name: String) -> Bool {
-        name == greInterface || name == vxlanInterface || name.hasPrefix(collectorPrefix)
+        [greInterface, vxlanInterface, TunnelEnclave.interface].contains(name) || name.hasPrefix(collectorPrefix)
     }
     /// Name of a collector's interface. It is the same in every run, so that a later run finds the interface.
     private static func interface(of collector: Collector) -> String {
@@ -208,6 +210,9 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                     try RouteNetlink().addGRE(
                         interface, from: collector.local, to: collector.remote, key: key, isERSPAN: isERSPAN)
                 }
+            case .esp(let port):
+                interface = TunnelEnclave.interface
+                try encryption.start(port: port)
             case .vxlan(_, let port):
                 interface = KernelDatapath.vxlanInterface
                 if !interfaceExists(interface) { try RouteNetlink().addVXLAN(interface, port: port) }
@@ -245,6 +250,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
             if let interface, KernelDatapath.isOwn(interface) {
                 DroppedErrors.unlessGone("a tunnel's interface stays") { try RouteNetlink().remove(interface) }
             }
+            if interface == TunnelEnclave.interface { try encryption.end() }
         }
     }
 
@@ -272,6 +278,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     /// The kernel's counters. Lost upcalls include those over a port's share.
     package func statistics() throws -> DatapathStatistics {
         var statistics = try state.withLock { _ in try control.statistics() }
+        encryption.count(into: &statistics)
         for worker in workers {
             statistics.lost += worker.overShare.load(ordering: .relaxed)
             statistics.overflows += worker.overflows.load(ordering: .relaxed)

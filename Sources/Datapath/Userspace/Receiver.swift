@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Encryption
 import Wire
 
 /// Reads bursts of frames for a worker, into buffers of its own. The kernel writes frames of packet sockets into a ring, in the
@@ -20,6 +21,7 @@ final class Receiver {
     var sources = SourceCheck(nil)
     /// Tunnel packets of other sources.
     private(set) var strangers: UInt64 = 0
+    let opener = PacketOpener()
 
     /// Bytes before a frame in a slot that may be overwritten once its virtio header is read: that header, and what `cl_ring_open`
     /// reserves.
@@ -119,8 +121,7 @@ final class Receiver {
                 body(&hand)
             }
         case .greCollector, .erspanCollector: break
-        case .gre, .vxlan:
-            let isGRE = port.encapsulation == .gre
+        case .gre, .vxlan, .esp:
             func take(_ frame: TunneledFrame, _ offload: Offload) {
                 var hand = FrameInHand(
                     start: frame.start, count: frame.count, headroom: frame.headroom, offload: offload,
@@ -128,11 +129,15 @@ final class Receiver {
                 bytes += hand.count
                 hand.parse()
                 hand.setTunnel(
-                    id: frame.id, source: frame.source, destination: port.local, tos: frame.tos, ttl: frame.ttl)
+                    id: frame.id, source: frame.source, destination: frame.destination, tos: frame.tos, ttl: frame.ttl)
                 body(&hand)
             }
             for index in 0..<count {
-                if isGRE { decapsulateGRE(index, port, take) } else { decapsulateVXLAN(index, port, take) }
+                switch port.encapsulation {
+                case .gre: decapsulateGRE(index, port, take)
+                case .esp: decrypt(index, port, take)
+                default: decapsulateVXLAN(index, port, take)
+                }
             }
             joiner.finish(take)
         }
@@ -188,7 +193,8 @@ final class Receiver {
         joiner.add(
             TunneledFrame(
                 start: start + offset, count: length - offset, headroom: offset,
-                tailroom: UserspaceLimits.frameSize - length, id: key, source: source, tos: bytes[1], ttl: bytes[8],
+                tailroom: UserspaceLimits.frameSize - length, id: key, source: source, destination: port.local,
+                tos: bytes[1], ttl: bytes[8],
                 mtu: port.mtu), body)
     }
 
@@ -214,9 +220,30 @@ final class Receiver {
                         start: start + at + VXLAN.headerLength, count: size - VXLAN.headerLength,
                         // Later segments are behind this one. They may be overwritten: each is taken before anything is appended there.
                         headroom: VXLAN.headerLength, tailroom: UserspaceLimits.frameSize - at - size, id: vni,
-                        source: source, mtu: port.mtu), body)
+                        source: source, destination: port.local, mtu: port.mtu), body)
             }
             at += size
+        }
+    }
+
+    /// The key tells the sender, so the outer source doesn't matter.
+    @inline(__always)
+    private func decrypt(_ index: Int, _ port: WorkerPort, _ body: (TunneledFrame, Offload) -> Void) {
+        let start = frame(index)
+        let length = Int(messages[index].length)
+        let joined = Int(cl_gro_size_of(messages + index))
+        let size = joined > 0 ? joined : max(1, length)
+        for at in stride(from: 0, to: length, by: size) {
+            let offset = at + PacketSealer.payloadOffset
+            guard let (tunnel, count) = opener.open(start + at, count: min(size, length - at)),
+                count >= VXLAN.headerLength + 14,
+                let vni = VXLAN.parse(UnsafeRawBufferPointer(start: start + offset, count: count).bytes)
+            else { continue }
+            joiner.add(
+                TunneledFrame(
+                    start: start + offset + VXLAN.headerLength, count: count - VXLAN.headerLength,
+                    headroom: VXLAN.headerLength, tailroom: UserspaceLimits.frameSize - offset - count, id: vni,
+                    source: tunnel.remote.bits, destination: tunnel.local.bits, mtu: port.mtu), body)
         }
     }
 }

@@ -13,6 +13,7 @@ struct TunneledFrame {
     var id: UInt32
     /// Source address of the tunnel packet, host order.
     var source: UInt32
+    var destination: UInt32
     var tos: UInt8 = 0
     var ttl: UInt8 = 0
     /// Size of the largest layer 3 packet that fits into a tunnel packet, bytes.

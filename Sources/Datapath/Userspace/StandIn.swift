@@ -8,6 +8,9 @@ import Linux
 /// dropped.
 ///
 /// The next node connects to the stand-in when it starts, and closes the connection when it is ready to open the ports itself.
+///
+/// Keys of tunnels go from node to stand-in to node. Each gets them after the one before has ended its packet threads, so no
+/// sequence number is used or accepted twice.
 package struct StandIn: Sendable {
     private let socket: String
     private let nodeFile: String
@@ -32,9 +35,19 @@ package struct StandIn: Sendable {
         fileprivate let connection: Descriptor
 
         /// Ends the stand-in. Returns when its threads have ended and its tunnels' sockets are closed.
-        package func release() {
+        ///
+        /// - Returns: its keys.
+        @discardableResult
+        package func release() -> [UInt8] {
             shutdown(connection.number, Int32(SHUT_WR))
-            waitReadable(connection.number, timeoutMilliseconds: StandIn.longestEnd)
+            var legacy: [UInt8] = []
+            var buffer = [UInt8](repeating: 0, count: 4096)
+            while waitReadable(connection.number, timeoutMilliseconds: StandIn.longestEnd),
+                case let count = read(connection.number, &buffer, buffer.count), count > 0
+            {
+                legacy += buffer[..<count]
+            }
+            return legacy
         }
     }
 
@@ -49,8 +62,8 @@ package struct StandIn: Sendable {
     /// - Parameters:
     ///   - descriptors: those that stay open in the stand-in.
     ///   - forward: starts to forward there.
-    ///   - end: ends that.
-    func start(keeping descriptors: [Int32], forward: () throws -> Void, end: () -> Void) {
+    ///   - end: ends that, and returns the keys for the next node.
+    func start(keeping descriptors: [Int32], forward: () throws -> Void, end: () -> [UInt8]) {
         do {
             let listener = try UnixSocket.listen(at: socket)
             let opened = Descriptor(try SystemError.check(cl_watch_file(nodeFile), "watch \(nodeFile)"))
@@ -60,7 +73,8 @@ package struct StandIn: Sendable {
             if try SystemError.check(process, "start a process") == 0 {
                 if (try? forward()) != nil {
                     awaitNode(listener, opened)
-                    end()
+                    let legacy = end()
+                    write(listener.number, legacy, legacy.count)
                 }
                 // Tell the node now: the exit closes the packet sockets first, and each takes a grace period of RCU.
                 close(listener.number)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Encryption
 import Glibc
 import Wire
 
@@ -10,6 +11,8 @@ enum Encapsulation: UInt8 {
     /// GRE, through a raw socket of protocol 47.
     case gre
     case vxlan
+    /// VXLAN in ESP, through a UDP socket.
+    case esp
     /// GRE to an external host that receives copies, through a raw socket of protocol 47.
     case greCollector
     case erspanCollector
@@ -30,6 +33,8 @@ struct Envelope {
     /// For copies: the number of earlier ones, and the length to truncate each to, bytes.
     var sequence: UInt32 = 0
     var limit = Int.max
+    /// For ESP. The worker keeps it until the queue is flushed.
+    var route: Unmanaged<SealedRoute>?
 }
 
 /// Frames of a burst that leave through a tunnel, to be sent together. Consecutive VXLAN segments of one size form one message,
@@ -69,6 +74,13 @@ struct TunnelQueue {
     private var refusals: [UInt32: UInt64] = [:]
     /// Whether several segments may form one message.
     private let joins: Bool
+    /// For ESP: the encrypted packets one behind the other, and their bytes.
+    private let sealed: UnsafeMutableRawPointer?
+    private var sealedBytes = 0
+    /// Segments that couldn't be encrypted since the last flush.
+    private var unsealed = 0
+    /// Encrypted bytes at which the queue is full. They should still be in the processor's cache when they are sent.
+    private static let mostSealedBytes = 192 << 10
 
     /// Properties that the segments of a message share.
     private struct Run {
@@ -82,12 +94,13 @@ struct TunnelQueue {
         var segments: Int
         /// Whether another segment may follow.
         var isOpen: Bool
+        var route: Unmanaged<SealedRoute>?
 
         /// Whether a segment may be added to the message. The kernel cuts at equal lengths, so only the last segment may be shorter.
         func takes(_ envelope: Envelope, _ socketIndex: UInt8, _ length: Int) -> Bool {
             isOpen && length <= size && bytes + length <= TunnelQueue.bytesOfMessage
                 && segments < TunnelQueue.segmentsOfMessage && socketIndex == self.socketIndex
-                && envelope.destination == destination
+                && envelope.destination == destination && envelope.route?.toOpaque() == route?.toOpaque()
                 && envelope.tos == tos && envelope.priority == priority
         }
     }
@@ -95,8 +108,8 @@ struct TunnelQueue {
     /// Offset where the outer header ends and the segment's headers begin, bytes.
     private static let outerRoom = 16
     private static let headSize = outerRoom + Segmentation.longestHeaders
-    private static let nameSize = 16
-    private static let controlSize = 72
+    private static let nameSize = 32
+    private static let controlSize = 112
 
     /// Makes a queue that sends through 1 to 64 sockets, which the caller keeps.
     ///
@@ -105,7 +118,9 @@ struct TunnelQueue {
         precondition((1...64).contains(senders.count), "a tunnel's queue needs a socket, and has room for 64")
         self.encapsulation = encapsulation
         self.port = port
-        self.joins = joins && encapsulation == .vxlan
+        self.joins = joins && (encapsulation == .vxlan || encapsulation == .esp)
+        let room = Self.mostSealedBytes + Self.headSize + UserspaceLimits.stride + PacketSealer.mostOverhead
+        sealed = encapsulation == .esp ? .allocate(byteCount: room, alignment: 64) : nil
         outerLength = encapsulation == .erspanCollector ? ERSPAN.headerLength : 8
         self.senders = .allocate(capacity: senders.count)
         _ = self.senders.initialize(from: senders)
@@ -120,6 +135,7 @@ struct TunnelQueue {
     }
 
     func free() {
+        sealed?.deallocate()
         senders.deallocate()
         messages.deallocate()
         chosen.deallocate()
@@ -130,7 +146,7 @@ struct TunnelQueue {
         controls.deallocate()
     }
 
-    var isFull: Bool { count == TunnelQueue.capacity }
+    var isFull: Bool { count == TunnelQueue.capacity || sealedBytes >= TunnelQueue.mostSealedBytes }
 
     /// Memory for the headers of the next segment, for ``addSegment(_:headers:_:)``.
     var nextHeaders: UnsafeMutableRawPointer {
@@ -162,12 +178,15 @@ struct TunnelQueue {
             ERSPAN.write(
                 session: UInt16(truncatingIfNeeded: envelope.id), sequence: envelope.sequence,
                 frame: kept + length >= 16 ? first : nil, isCut: isCut, to: head)
-        case .vxlan: VXLAN.write(vni: envelope.id, to: head)
+        case .vxlan, .esp: VXLAN.write(vni: envelope.id, to: head)
         case .none: preconditionFailure("a packet socket needs no outer header")
         }
         pieces[2 * count] = iovec(iov_base: head.baseAddress, iov_len: outerLength + kept)
         pieces[2 * count + 1] = iovec(iov_base: body.baseAddress, iov_len: length)
-        let size = outerLength + kept + length
+        guard let size = encapsulation == .esp ? seal(envelope) : outerLength + kept + length else {
+            unsealed += 1
+            return
+        }
         let socketIndex = UInt8(
             truncatingIfNeeded: envelope.entropy.multipliedFullWidth(by: UInt64(senders.count)).high)
         if mayJoin, messageCount > 0, runs[messageCount - 1].takes(envelope, socketIndex, size) {
@@ -178,22 +197,44 @@ struct TunnelQueue {
         } else {
             let name = names + messageCount * TunnelQueue.nameSize
             cl_ipv4_address(name, envelope.destination, port)
+            let nameLength = envelope.route?.takeUnretainedValue().writeDestination(to: name) ?? 16
             messages[messageCount] = cl_message(
-                name: name, name_length: 16, iov: pieces + 2 * count, iov_count: 2, control: nil, control_length: 0,
+                name: name, name_length: nameLength, iov: pieces + 2 * count, iov_count: 2, control: nil,
+                control_length: 0,
                 flags: 0, padding: 0, length: 0)
             runs[messageCount] = Run(
                 destination: envelope.destination, tos: envelope.tos, priority: envelope.priority,
                 socketIndex: socketIndex,
-                size: size, bytes: size, segments: 1, isOpen: mayJoin && !isRefused(envelope.destination))
+                size: size, bytes: size, segments: 1, isOpen: mayJoin && !isRefused(envelope.destination),
+                route: envelope.route)
             used |= 1 << UInt64(socketIndex)
             messageCount += 1
         }
         count += 1
     }
 
+    /// Replaces the two pieces of the next segment by an encrypted copy, and returns its size.
+    private mutating func seal(_ envelope: Envelope) -> Int? {
+        let head = pieces[2 * count]
+        let body = pieces[2 * count + 1]
+        guard let sealed, let route = envelope.route, body.iov_len <= UserspaceLimits.stride else { return nil }
+        let packet = sealed + sealedBytes
+        let payload = packet + PacketSealer.payloadOffset
+        payload.copyMemory(from: head.iov_base, byteCount: head.iov_len)
+        if body.iov_len > 0 { (payload + head.iov_len).copyMemory(from: body.iov_base, byteCount: body.iov_len) }
+        let sealer = route.takeUnretainedValue().sealer
+        guard let size = sealer.seal(packet, payload: head.iov_len + body.iov_len, tos: envelope.tos) else {
+            return nil
+        }
+        pieces[2 * count] = iovec(iov_base: packet, iov_len: size)
+        pieces[2 * count + 1] = iovec()
+        sealedBytes += size
+        return size
+    }
+
     /// Sends all segments. Returns the number of segments and bytes sent, and of segments that failed.
     mutating func flush() -> (sent: Int, bytes: Int, failed: Int) {
-        var result = (sent: 0, bytes: 0, failed: 0)
+        var result = (sent: 0, bytes: 0, failed: unsealed)
         for index in 0..<messageCount { writeControl(index) }
         let usesOneSocket = used & (used &- 1) == 0
         while used != 0 {
@@ -211,14 +252,18 @@ struct TunnelQueue {
         }
         messageCount = 0
         count = 0
+        sealedBytes = 0
+        unsealed = 0
         return result
     }
 
     private func writeControl(_ index: Int) {
         let run = runs[index]
-        guard run.tos != 0 || run.priority != 0 || run.segments > 1 else { return }
+        guard run.tos != 0 || run.priority != 0 || run.segments > 1 || run.route != nil else { return }
         let control = controls + index * TunnelQueue.controlSize
-        var length = cl_put_header(control, run.tos, run.priority)
+        var length =
+            run.route?.takeUnretainedValue().writeControl(to: control, tos: run.tos, priority: run.priority)
+            ?? cl_put_header(control, run.tos, run.priority)
         // A single datagram needs no size. With one, some kernels leave its checksum to a card that can't compute it.
         if run.segments > 1 { length += cl_put_segment_size(control + length, UInt16(truncatingIfNeeded: run.size)) }
         messages[index].control = control
@@ -261,9 +306,9 @@ struct TunnelQueue {
     private mutating func sendSingly(
         _ message: cl_message, by sender: Int32, _ result: inout (sent: Int, bytes: Int, failed: Int)
     ) {
-        let name = message.name.map { UnsafeRawPointer($0) }
-        if let destination = name?.loadUnaligned(fromByteOffset: 4, as: UInt32.self).byteSwapped {
-            refusals[destination] = cl_monotonic_ns() &+ TunnelQueue.refusalNanoseconds
+        if let name = message.name {
+            let run = runs[(name - names) / TunnelQueue.nameSize]
+            refusals[run.destination] = cl_monotonic_ns() &+ TunnelQueue.refusalNanoseconds
         }
         for segment in 0..<message.iov_count / 2 {
             var one = message

@@ -72,6 +72,12 @@ extension UserspaceDatapath {
             // Receive from the collector only, or the socket would get the tunnels' packets as well.
             try SystemError.check(
                 cl_connect_ipv4(record.descriptor, collector.remote.bits), "find a route to \(collector.remote)")
+        case .esp(let port):
+            record.encapsulation = .esp
+            // Segments are cut before they are encrypted, so none arrives too large.
+            record.mtu = .max
+            record.joinsSegments = joinsSegments
+            record.descriptor = try Self.encryptedSocket(port: port)
         case .vxlan(let local, let port):
             record.encapsulation = .vxlan
             record.local = local.bits

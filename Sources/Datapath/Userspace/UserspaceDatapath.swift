@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Encryption
 import Glibc
 import HostStack
 import Linux
@@ -29,7 +30,7 @@ package final class UserspaceDatapath: Datapath {
         var meters: [MeterNumber: MeterBucket] = [:]
     }
 
-    private let workers: [Worker]
+    let workers: [Worker]
     let state = Mutex(State())
     let chains = ChainKeeper()
     let shaper = UnderlayShaper()
@@ -84,6 +85,7 @@ package final class UserspaceDatapath: Datapath {
         standIn.start(keeping: kept.map(\.number), forward: startThreads) {
             endThreads()
             for port in ports where port.interface == nil { for socket in port.descriptors { close(socket.number) } }
+            return HandedKey.encode(allKeys)
         }
     }
 
@@ -100,7 +102,12 @@ package final class UserspaceDatapath: Datapath {
     }
 
     package func addPort(_ specification: PortSpecification) throws -> PortNumber {
-        try register(try open(specification, LinkStack.current))
+        if case .esp = specification, let known = number(of: specification) { return known }
+        return try register(try open(specification, LinkStack.current))
+    }
+
+    func number(of specification: PortSpecification) -> PortNumber? {
+        state.withLock { $0.ports.first { $0.value.specification == specification }?.key }
     }
 
     /// Opens all sockets at once. Each has to wait for a grace period of the kernel's RCU, and together they wait for the same one.
@@ -150,7 +157,7 @@ package final class UserspaceDatapath: Datapath {
             giveBack(port.specification)
             throw error
         }
-        let reader = Int(number.value) % workers.count
+        let reader = port.record.value.encapsulation == .esp ? 0 : Int(number.value) % workers.count
         let senders = port.senders
         // Only the worker that reads the port gets the ring, and frees it.
         let read = port.record
@@ -290,6 +297,8 @@ package final class UserspaceDatapath: Datapath {
                 one.misses = worker.misses
                 one.malformed = worker.malformed
                 one.strangers = worker.receiver.strangers
+                one.unauthentic = worker.receiver.opener.refused
+                one.replayed = worker.receiver.opener.replayed
                 one.flows = UInt64(worker.table.count)
                 one.masks = UInt64(worker.table.subtableCount)
                 return one
@@ -298,6 +307,8 @@ package final class UserspaceDatapath: Datapath {
             sum.misses += one.misses
             sum.malformed += one.malformed
             sum.strangers += one.strangers
+            sum.unauthentic += one.unauthentic
+            sum.replayed += one.replayed
             sum.flows += one.flows
             sum.masks = max(sum.masks, one.masks)
         }
@@ -306,7 +317,7 @@ package final class UserspaceDatapath: Datapath {
 
     /// Runs `body` on a worker's thread and waits for its result. If the threads aren't running, runs it here.
     @discardableResult
-    private func perform<Result: Sendable>(
+    func perform<Result: Sendable>(
         on worker: Worker, _ body: @escaping @Sendable (Worker) -> Result
     ) -> Result {
         let isRunning = state.withLock { !$0.threads.isEmpty }

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+import Encryption
 import Wire
 
 /// Runs the actions of flows on frames.
 extension Worker {
     struct Tunnel {
         var id: UInt32
+        var source: UInt32
         var destination: UInt32
         var tos: UInt8
         var priority: UInt32 = 0
@@ -29,7 +31,8 @@ extension Worker {
             case .userspace: upcall(&frame, cookie: instruction.a)
             case .setTunnel:
                 tunnel = Tunnel(
-                    id: instruction.port, destination: UInt32(truncatingIfNeeded: instruction.a >> 32),
+                    id: instruction.port, source: UInt32(truncatingIfNeeded: instruction.d >> 32),
+                    destination: UInt32(truncatingIfNeeded: instruction.a >> 32),
                     tos: UInt8(truncatingIfNeeded: instruction.c >> 8),
                     priority: takesPriority ? UInt32(truncatingIfNeeded: instruction.c >> 32) : 0)
             case .jumpUnlessMetered:
@@ -99,6 +102,9 @@ extension Worker {
                 Envelope(
                     id: port.pointee.id, destination: port.pointee.remote, sequence: port.pointee.sequence,
                     limit: length))
+        } else if port.pointee.encapsulation == .esp {
+            guard let tunnel else { return }
+            encrypt(number, port, &frame, tunnel, length: length)
         } else {
             guard let tunnel else { return }
             encapsulate(
@@ -113,6 +119,23 @@ extension Worker {
             port.pointee.isDirty = true
             dirtyPorts.append(number)
         }
+    }
+
+    @inline(never)
+    private func encrypt(
+        _ number: UInt32, _ port: UnsafeMutablePointer<WorkerPort>, _ frame: inout FrameInHand, _ tunnel: Tunnel,
+        length: Int
+    ) {
+        let inner = InnerAddresses(
+            local: IPv4Address(bits: tunnel.source), remote: IPv4Address(bits: tunnel.destination))
+        guard let route = sealedRoutes[inner] else {
+            port.pointee.sendErrors &+= 1
+            return
+        }
+        let envelope = Envelope(
+            id: tunnel.id, destination: tunnel.destination, tos: tunnel.tos, priority: tunnel.priority, limit: length,
+            route: .passUnretained(route))
+        encapsulate(number, port, &frame, envelope)
     }
 
     private func encapsulate(

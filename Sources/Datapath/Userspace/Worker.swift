@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
+import Encryption
 import Linux
 import Synchronization
 import Wire
@@ -73,6 +74,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     var randomState = UInt64.random(in: .min ... .max)
     var dirtyPorts: [UInt32] = []
     let receiver: Receiver
+    var sealedRoutes: [InnerAddresses: SealedRoute] = [:]
     var handler: (any UpcallHandler)?
     private var current: UnsafeMutablePointer<FrameInHand>?
     private var nestedUpcalls = 0

@@ -13,6 +13,7 @@ extension Draft {
         for key in keys { try call.mayWrite(key.tenant) }
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
+            try refuseUselessTunnels()
             return try refuseContestedAddresses(for: nil)
         }
         for key in keys {

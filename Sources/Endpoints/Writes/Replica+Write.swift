@@ -52,6 +52,15 @@ package enum Freshness {
     case confirmed
 }
 
+/// The parts of a change that only the hosts themselves can check.
+package struct HostDemands: Sendable {
+    package var bindings: [(port: String, place: HostInterface)]
+    /// By host.
+    package var encryption: [String: TunnelDemand]
+
+    fileprivate var isEmpty: Bool { bindings.isEmpty && encryption.isEmpty }
+}
+
 extension Replica {
     /// Plans of one change at most. The pauses between them add up to some four seconds.
     private static let attempts = 64
@@ -61,11 +70,11 @@ extension Replica {
     ///
     /// - Parameters:
     ///   - author: see ``Caller/author``; `nil` for the node itself.
-    ///   - vet: a check that needs other nodes. It gets the bindings that the change makes.
+    ///   - vet: a check that needs other nodes.
     ///   - plan: runs once for each attempt, so it must have no effects but on the draft.
     package func write<Result>(
         by author: String? = nil, from freshness: Freshness = .caughtUp,
-        vet: ([(port: String, place: HostInterface)]) async -> [Problem] = { _ in [] },
+        vet: (HostDemands) async -> [Problem] = { _ in [] },
         _ plan: (inout Draft) throws -> Result
     ) async -> WriteOutcome<Result> {
         do {
@@ -78,7 +87,7 @@ extension Replica {
             for attempt in 0..<Replica.attempts {
                 let change = try PlannedChange(from: state, plan)
                 if let rejected, rejected.operations == change.operations { return .refused(rejected.refusal) }
-                if !change.bindings.isEmpty, case let problems = await vet(change.bindings), !problems.isEmpty {
+                if !change.demands.isEmpty, case let problems = await vet(change.demands), !problems.isEmpty {
                     return .refused(.rejected(.invalid, problems))
                 }
                 guard change.isSubmitted else { return .done(change.result, revision: change.revision) }
@@ -121,7 +130,7 @@ private struct PlannedChange<Result> {
     let operations: [Transaction.Operation]
     let conditions: [Transaction.Precondition]
     let preconditions: [Transaction.Precondition]
-    let bindings: [(port: String, place: HostInterface)]
+    let demands: HostDemands
     /// The revision of the topology that it was planned from.
     let revision: UInt64
     let isSubmitted: Bool
@@ -132,7 +141,7 @@ private struct PlannedChange<Result> {
         operations = draft.operations
         conditions = draft.conditions
         preconditions = draft.preconditions
-        bindings = draft.newBindings
+        demands = HostDemands(bindings: draft.newBindings, encryption: draft.newEncryption)
         revision = state.topology.revision
         isSubmitted = !draft.isDryRun && !(operations.isEmpty && conditions.isEmpty)
     }

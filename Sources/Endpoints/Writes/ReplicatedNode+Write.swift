@@ -11,7 +11,7 @@ extension ReplicatedNode {
         for call: Call, from freshness: Freshness = .caughtUp, _ plan: (inout Draft) throws -> Result
     ) async throws -> (result: Result, revision: UInt64) {
         var changed: [ObjectKey: TopologyObject?] = [:]
-        let outcome = await replica.write(by: call.caller.author, from: freshness, vet: bindingProblems) { draft in
+        let outcome = await replica.write(by: call.caller.author, from: freshness, vet: problems) { draft in
             try call.confirmCaller()
             let result = try plan(&draft)
             try draft.check(for: call)
@@ -29,11 +29,15 @@ extension ReplicatedNode {
     /// - Parameter call: `nil` for a request that the node has made up.
     @discardableResult
     package func edit<Result>(for call: Call?, _ plan: (inout TopologyEdit) throws -> Result) async throws -> Result {
-        try await replica.write(by: call?.caller.author, from: .confirmed, vet: bindingProblems) { draft in
+        try await replica.write(by: call?.caller.author, from: .confirmed, vet: problems) { draft in
             try call?.confirmCaller()
             return try draft.edit(plan)
         }
         .get().result
+    }
+
+    private func problems(of demands: HostDemands) async -> [Problem] {
+        await bindingProblems(demands.bindings) + encryptionProblems(demands.encryption)
     }
 
     /// The state to answer a read from.
@@ -44,10 +48,29 @@ extension ReplicatedNode {
     }
 
     /// Waits for the nodes, if the call wants that.
-    package func wait(for revision: UInt64, ifWantedBy call: Call) async throws -> WaitAnswer? {
+    ///
+    /// - Parameter isOfZones: whether the change is complete only after all steps of encryption.
+    package func wait(for revision: UInt64, ifWantedBy call: Call, isOfZones: Bool = false) async throws -> WaitAnswer?
+    {
         guard try call.flag("wait") else { return nil }
         let seconds = try call.number("waitSeconds", 1...300) ?? 10
-        return await wait(for: revision, seconds: Double(seconds))
+        let switching =
+            isOfZones ? replica.withState { $0.topology.zones.filter { $0.value.afterNextStep != nil } } : [:]
+        if switching.isEmpty { return await wait(for: revision, seconds: Double(seconds)) }
+        let deadline = ContinuousClock.now + .seconds(seconds)
+        var reasons = await waitForEncryption(until: deadline)
+        var answer = await wait(for: replica.state.topology.revision, seconds: max(1, (deadline - .now) / .seconds(1)))
+        answer.revision = revision
+        for host in answer.unreachable where reasons[host] == nil {
+            let zones = replica.withState { $0.topology.hosts[host]?.tunnelAddresses } ?? [:]
+            guard zones.keys.contains(where: switching.keys.contains) else { continue }
+            reasons[host] = "its node may have missed the last step: start it, or mend its network"
+        }
+        if reasons.isEmpty { return answer }
+        answer.reasons = reasons
+        answer.applied.removeAll { reasons[$0] != nil }
+        answer.lagging = Set(answer.lagging).union(reasons.keys).sorted()
+        return answer
     }
 }
 

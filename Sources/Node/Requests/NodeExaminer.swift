@@ -15,11 +15,15 @@ import Wire
 /// Measures this host and its paths to all other nodes, for `selvage doctor`.
 final class NodeExaminer: Sendable {
     private let context: NodeContext
+    private let keys: KeyService
     private let listener = ProbeListener()
     /// The examination in progress. Requests that come meanwhile share its result, which bounds probes and threads.
     private let current = Mutex<Task<HostFacts, Never>?>(nil)
 
-    init(_ context: NodeContext) { self.context = context }
+    init(_ context: NodeContext, _ keys: KeyService) {
+        self.context = context
+        self.keys = keys
+    }
 
     /// Has a node of the cluster examine its host.
     func examine(_ node: NodeRecord) async throws -> HostFacts {
@@ -71,22 +75,32 @@ final class NodeExaminer: Sendable {
         let state = context.replica.state
         let port = splitAddress(context.identity.peerAddress)?.port ?? 0
         async let host = survey(state).measure()
-        var paths = await Destination.others(than: context.name, in: state, first: context.identity.peers)
+        let paths = await destinations(state)
             .concurrentMap { [self] destination in
                 await destination.examine(from: port, listener) { [self] watch in
                     guard let node = destination.node else { throw StoreRefusal.unreachable(destination.name, "no ID") }
                     return try await ask(node, toHear: watch)
                 }
             }
-        let down = Set(context.agent.tunnels().filter { $0.state == .down }.map(\.remote.description))
-        for path in paths.indices {
-            for tunnel in paths[path].tunnels.indices {
-                paths[path].tunnels[tunnel].isDown = down.contains(paths[path].tunnels[tunnel].remote)
-            }
-        }
         var facts = await host
         facts.paths = paths
         return facts
+    }
+
+    /// The other nodes, with what only a running node knows of the tunnels to them.
+    private func destinations(_ state: ClusterState) -> [Destination] {
+        let down = Set(context.agent.tunnels().filter { $0.state == .down }.map(\.remote))
+        return Destination.others(than: context.name, in: state, first: context.identity.peers).map { destination in
+            var destination = destination
+            for (index, tunnel) in destination.tunnels.enumerated() {
+                guard let remote = IPAddress(tunnel.remote) else { continue }
+                destination.tunnels[index].isDown = down.contains(remote)
+                if tunnel.encryptedPort != nil {
+                    destination.tunnels[index].remote = "\(keys.destination(for: remote))"
+                }
+            }
+            return destination
+        }
     }
 
     private func survey(_ state: ClusterState) async -> HostSurvey {

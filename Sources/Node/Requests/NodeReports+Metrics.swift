@@ -211,22 +211,28 @@ extension NodeReports {
     }
 
     private func writeTunnels(_ text: inout MetricsText) {
-        let tunnels = agent.tunnels().map { tunnel in
+        let tunnels = TunnelAnswer.all(self).map { tunnel in
             let labels = [
-                ("host", tunnel.host), ("encapsulation", tunnel.encapsulation), ("local", "\(tunnel.local)"),
-                ("remote", "\(tunnel.remote)"),
+                ("host", tunnel.host), ("encapsulation", tunnel.encapsulation), ("local", tunnel.local),
+                ("remote", tunnel.remote),
             ]
             return (tunnel, labels)
         }
         text.gauge(
             "selvage_tunnel_up", "1 while the tunnel to a host works.",
-            tunnels.map { .init($0.0.state.rawValue == "up" ? 1 : 0, $0.1) })
+            tunnels.map { .init($0.0.state == "up" ? 1 : 0, $0.1) })
         text.counter(
             "selvage_tunnel_failures_total", "Times that the tunnel failed.",
             tunnels.map { .init(Double($0.0.failures), $0.1) })
         text.gauge(
             "selvage_tunnel_detection_seconds", "Seconds without an answer after which the tunnel counts as down.",
             tunnels.map { .init($0.0.detectionSeconds, $0.1) })
+        text.gauge(
+            "selvage_tunnel_encrypted", "1 while the tunnel neither sends nor accepts clear packets.",
+            tunnels.map { .init($0.0.encrypted == true ? 1 : 0, $0.1) })
+        text.gauge(
+            "selvage_tunnel_key_age_seconds", "Age of the key with which the tunnel sends.",
+            tunnels.compactMap { tunnel, labels in tunnel.sendingKeySeconds.map { .init($0, labels) } })
     }
 
     private func writeUplinks(_ daemons: [String: DaemonStatus], _ text: inout MetricsText) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Encryption
 import Gateway
 import Linux
 import Store
@@ -16,6 +17,7 @@ struct NodeReports: ReportSource {
     let machines: MachineService
     let exporter: FlowExporter
     let host: HostService
+    let keys: KeyService
     let threads: ReportThreads
 
     var agent: Agent { context.agent }
@@ -23,6 +25,7 @@ struct NodeReports: ReportSource {
     var revision: UInt64 { follower.applied }
     var uptimeSeconds: Double { Double(monotonicNanoseconds() - context.started) / 1e9 }
     var machineProblems: [PortPath: String] { machines.problems }
+    var tunnelKeys: [InnerAddresses: KeyExchange.Status] { keys.statuses }
     func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
         host.follow(key, from: router)

@@ -51,11 +51,11 @@ extension NodeResponder {
         }
         guard isValidName(request.name), splitAddress(request.peerAddress) != nil,
             splitAddress(request.apiAddress) != nil,
-            request.tunnelAddress.map({ IPAddress($0)?.family == .ipv4 }) ?? true
+            request.tunnelAddress.map({ IPAddress($0) != nil }) ?? true
         else {
             throw APIError(
                 422, "invalid", "Invalid object",
-                "name, peerAddress, apiAddress (address:port) and tunnelAddress (IPv4) must be valid")
+                "name, peerAddress, apiAddress (address:port) and tunnelAddress must be valid")
         }
         // The token may be newer than this node's state: catch up before it is rejected.
         if replica.state.tokens[request.token] == nil { try await replica.barrier() }
@@ -79,6 +79,12 @@ extension NodeResponder {
         }
         if let user = token.usedBy, user != NodeID(id) {
             throw refuse("was used already, by node \(replica.state.nodes[user]?.name ?? user.description)")
+        }
+        let before = replica.state.topology
+        var after = before
+        after.hosts[request.name] = before.host(request.name, at: request.tunnelAddress)
+        if case let problems = after.tunnelProblems(since: before), !problems.isEmpty {
+            throw APIError(.invalid, problems)
         }
         // Check this first, so that a failure doesn't use up the token.
         guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }
@@ -108,7 +114,8 @@ extension NodeResponder {
         return JoinAnswer(
             cluster: context.identity.cluster, certificate: try certificate.pem(),
             authorities: state.authorities.values.map(\.certificate).joined(),
-            role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers))
+            role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers),
+            encryptedZones: state.topology.encryptedZones)
     }
 
     /// Deletes the host of a removed node, if a new node has its address and no machine is left there.

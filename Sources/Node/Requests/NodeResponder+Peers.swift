@@ -58,6 +58,12 @@ enum PeerMethod: UInt8 {
     case hearProbes = 51
     /// The node's leader, tunnels and working uplinks: empty -> JSON of ``Standing``.
     case standing = 70
+    /// Draw and install a key for the requester's encrypted packets: `TunnelKeyRequest` -> `KeyGrant`.
+    case tunnelKey = 90
+    /// Whether the host is ready for a zone's next step of encryption: zone, revision -> empty, or the reason why not.
+    case encryptionStep = 91
+    /// Whether the host can switch: JSON of `TunnelDemand` -> empty, or JSON of `EncryptionObstacle`.
+    case tryEncryption = 92
 }
 
 extension NodeResponder {
@@ -120,6 +126,9 @@ extension NodeResponder {
         case .release:
             return Array(try JSONEncoder().encode(try await releaseHere(String(decoding: bytes, as: UTF8.self))))
         case .addresses: return Array(try JSONEncoder().encode(context.identityFile.current.changes))
+        case .tunnelKey: return try await keys.grant(bytes, to: node)
+        case .encryptionStep: return try await encryption.answerStep(bytes)
+        case .tryEncryption: return try await encryption.answerTrial(bytes)
         case .examine: return try await examiner.answerExamine()
         case .hearProbes: return try examiner.answerHear(bytes)
         case nil: throw StoreRefusal.refused("this version doesn't know request \(method)", "upgrade the node")

@@ -23,6 +23,8 @@ struct NodeResponder: NodeInterface {
     let vitalInterfaces = VitalInterfaceCache()
     let flowState: StateService
     let gateway: GatewayService
+    let keys: KeyService
+    let encryption: EncryptionSwitch
     let reports: any ReportSource
     let examiner: NodeExaminer
 
@@ -40,6 +42,13 @@ struct NodeResponder: NodeInterface {
         try await host.takenPorts(transport)
     }
     func answerDocker(_ call: String, _ body: Value) async -> Value? { await DockerDriver(self).answer(call, body) }
+
+    func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem] {
+        await encryption.problems(of: hosts)
+    }
+    func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String] {
+        await encryption.wait(until: deadline)
+    }
 
     /// Waits until a revision is in force on this host. Returns false after a timeout.
     func waitHere(for revision: UInt64, seconds: Double) async -> Bool {

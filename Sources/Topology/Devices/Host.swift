@@ -26,7 +26,7 @@ extension Host: OperatorObject {
         Field("rate", \.rate, .optional(.rate), "Speed of its interface to other hosts; guarantees need it"),
     ]
 
-    private static let address = Form<IPAddress>.described("an IPv4 address") { IPv4Address($0).map { IPAddress($0) } }
+    private static let address = Form<IPAddress>.described("an IP address") { IPAddress($0) }
     private var hasOnlyDefaultZone: Bool { Array(tunnelAddresses.keys) == ["default"] }
 
     /// A manifest needn't repeat the addresses that a host joined with.

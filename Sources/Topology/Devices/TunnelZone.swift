@@ -14,10 +14,32 @@ package struct TunnelZone: Sendable, Equatable {
         package static let ofNewClusters = vxlan
     }
 
+    /// The packets that a tunnel consists of.
+    package enum Carrier: String, Sendable {
+        case gre
+        case vxlan
+        /// Encrypted, with VXLAN inside whatever the zone's encapsulation.
+        case esp
+    }
+
+    /// The steps between clear and encrypted. Hosts at neighboring steps understand each other, so the cluster takes one
+    /// step at a time, when all hosts have taken the last.
+    package enum EncryptionStep: String, Sendable, CaseIterable {
+        case off
+        /// Hosts have both tunnels, and send by the clear one.
+        case accepting
+        /// Hosts have both tunnels, and send by the encrypted one.
+        case sending
+        case on
+    }
+
     package var name: String
     package var encapsulation: Encapsulation
     /// MTU of the underlay, in bytes of layer 3.
     package var underlayMTU = 1500
+    /// The operator's wish, and how far the cluster has followed it.
+    package var encrypts = false
+    package var step = EncryptionStep.off
 
     package init(name: String, encapsulation: Encapsulation) {
         self.name = name
@@ -27,7 +49,31 @@ package struct TunnelZone: Sendable, Equatable {
     /// The guest MTU: the underlay MTU minus the outer IP, tunnel and inner Ethernet headers.
     package func overlayMTU(underlay family: AddressFamily) -> Int {
         let outer = family == .ipv4 ? 20 : 40
+        if encrypts || carrier == .esp { return ESP.room(in: underlayMTU - outer - 8) - VXLAN.headerLength - 14 }
         return underlayMTU - outer - (encapsulation == .gre ? GRE.headerLength : 8 + VXLAN.headerLength) - 14
+    }
+
+    /// The carrier of machines' packets.
+    package var carrier: Carrier { step == .sending || step == .on ? .esp : clearCarrier }
+
+    /// The carriers that hosts accept and probe.
+    package var carriers: [Carrier] { (step == .on ? [] : [clearCarrier]) + (step == .off ? [] : [.esp]) }
+
+    private var clearCarrier: Carrier { encapsulation == .gre ? .gre : .vxlan }
+
+    /// The zone one step closer to the operator's wish; `nil` if it is there.
+    package var afterNextStep: TunnelZone? {
+        let steps: [EncryptionStep] = encrypts ? EncryptionStep.allCases : EncryptionStep.allCases.reversed()
+        guard let next = steps.drop(while: { $0 != step }).dropFirst().first else { return nil }
+        var zone = self
+        zone.step = next
+        return zone
+    }
+
+    /// Skips all steps, for a zone that has no clear tunnels to keep working.
+    package mutating func encryptAtOnce() {
+        encrypts = true
+        step = .on
     }
 }
 
@@ -39,11 +85,21 @@ extension TunnelZone: OperatorObject {
             "unchanged; for a new zone that of `default`"),
         Field("mtu", \.underlayMTU, .number(1280...65_535), "MTU of the network between the hosts")
             .written { $1 == .api || $0.name != "default" || $0.underlayMTU != 1500 },
+        Field("encrypt", \.encrypts, .flag, "Encrypt the tunnels").since(7).usually(
+            "unchanged; for a new zone that of `default`"),
+        Field("encryption", \.step, .choice, "The step that the cluster has reached; ignored in requests").since(7)
+            .only(in: .api).unplanned(),
     ]
 
     package init(name: String) { self.init(name: name, encapsulation: .ofNewClusters) }
 
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
-        if let known = topology.zones[name] ?? topology.zones["default"] { encapsulation = known.encapsulation }
+        guard let known = topology.zones[name] ?? topology.zones["default"] else { return }
+        encapsulation = known.encapsulation
+        encrypts = known.encrypts
+    }
+
+    package mutating func restoreOwnedFields(from topology: Topology) {
+        step = topology.zones[name]?.step ?? (encrypts ? .on : .off)
     }
 }

@@ -19,6 +19,8 @@ package protocol ObjectType: Record {
 
     /// Sets the defaults that depend on other objects, before `given` is read.
     mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect)
+    /// Sets the fields that only the cluster changes, after a client's value was read.
+    mutating func restoreOwnedFields(from topology: Topology)
     /// Checks what single fields can't. All nodes must come to the same result.
     func check(in topology: Topology, _ found: inout [Problem])
     /// Describes a change that tenants may not make, where that depends on values and not only on the field.
@@ -62,6 +64,7 @@ extension ObjectType {
     }
     package var manager: String? { key.tenant == NeutronResource.tenant ? NeutronResource.owner : nil }
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {}
+    package mutating func restoreOwnedFields(from topology: Topology) {}
     package func check(in topology: Topology, _ found: inout [Problem]) {}
     package func reservedChange(from old: Self?) -> String? { nil }
     package var reservedDeletion: String? { nil }

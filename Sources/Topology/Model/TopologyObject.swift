@@ -38,6 +38,7 @@ package struct TopologyObject: Sendable, Equatable {
             object.inherit(from: topology, value, reading.dialect)
             let name = key.name
             object.read(value, Scope(reading, key.isLabeledByName ? name : key.label, path: name), besides: others)
+            object.restoreOwnedFields(from: topology)
             return object
         }
         self.init(key.kind == Port.kind ? read(Port.self) : read(key.kind.type))

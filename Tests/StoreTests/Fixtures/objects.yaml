@@ -5,6 +5,7 @@ mtu: 1600
 tenantLimits: { ports: 2000, logLines: 50 }
 zones:
   fast: { tunnel: vxlan, mtu: 9000 }
+  far: { encrypt: true }
 hosts:
   h1: { address: 192.0.2.11 }
   h2: { zones: { default: 192.0.2.12, fast: 198.51.100.12 }, rate: 10G }

@@ -7,12 +7,17 @@ package struct ReplayWindow: Sendable {
     package static let size: UInt64 = 4096
 
     /// Highest counter received, plus one.
-    private var end: UInt64 = 0
+    package private(set) var end: UInt64 = 0
     /// Bits of the received counters, in a ring. It has one word more than the window, whose start is seldom on a word's
     /// boundary.
     private var seen = [UInt64](repeating: 0, count: Int(size / 64) + 1)
 
     package init() {}
+
+    /// A window that has seen all counters below `end`.
+    package init(end: UInt64) {
+        for counter in end - min(end, Self.size)..<end { _ = take(counter) }
+    }
 
     /// Whether a counter would be accepted. Call this before decrypting the datagram.
     package func accepts(_ counter: UInt64) -> Bool {
