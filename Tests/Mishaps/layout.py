@@ -48,7 +48,8 @@ class Talk:
 
 
 class Layout:
-    def __init__(self, random, slowness, has_ways, shares_cards):
+    def __init__(self, random, slowness, has_ways, shares_cards, encrypts):
+        self.encrypts = encrypts
         self.has_ways = has_ways
         self.cable_key = "card" if shares_cards else "interface"
         self.hosts = [f"h{n + 1}" for n in range(random.choice([1, 2, 2, 2, 3, 3, 3, 3, 3, 4, 5]))]
@@ -67,6 +68,8 @@ class Layout:
 
     @property
     def tunnel_port(self):
+        if self.encrypts:
+            return "udp/7422"
         return "udp/4789" if self.tunnel == "vxlan" else "gre"
 
     def _talks(self, random):
@@ -87,7 +90,8 @@ class Layout:
     def __str__(self):
         members = [machine.host for machine in self.members]
         parts = {"uplinks": self.uplinks, f"segment by {self.cable_key}": self.segment, "members": members}
-        return f"{len(self.hosts)} hosts, {self.tunnel}; " + "; ".join(f"{k} {','.join(v)}" for k, v in parts.items())
+        tunnel = "encrypted" if self.encrypts else self.tunnel
+        return f"{len(self.hosts)} hosts, {tunnel}; " + "; ".join(f"{k} {','.join(v)}" for k, v in parts.items())
 
     def manifest(self):
         tenant = {
@@ -118,7 +122,7 @@ class Layout:
                 "outside": "hosts",
                 "publish": [{"port": PUBLISHED, "to": "a/m1", "target": SERVICE}],
             }
-        return json.dumps({"tunnel": self.tunnel, "tenants": {"t": tenant}, "lab": self._lab()}, indent=1)
+        return json.dumps({"tunnel": self.tunnel, "encrypt": self.encrypts, "tenants": {"t": tenant}, "lab": self._lab()}, indent=1)
 
     def _router(self):
         peer = {"as": 64700, "bfd": [300 * self.slowness, 3], "gracefulRestart": False}
@@ -152,6 +156,7 @@ class Layout:
         links = {f"t/r/up{n}": f"100.64.{n}.1/30" for n in range(len(self.uplinks))}
         return {
             "hosts": self.hosts,
+            "userspace": self.hosts[1::2] if self.encrypts else [],
             "machines": {
                 m.place: {"host": m.host, "address": [f"{m.address()}/24", f"{m.address(6)}/64"]} for m in self.machines
             },

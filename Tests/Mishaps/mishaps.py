@@ -18,8 +18,13 @@ from run import Run
 MOST_SHOWN = 10
 
 
+def plan(options, seed):
+    encrypts = seed % 5 < 2 if options.encrypt == "some" else options.encrypt == "yes"
+    return Run(os.path.abspath(options.binary), seed, options.slowness, options.ways == "yes", encrypts)
+
+
 def live(options, seed):
-    run = Run(os.path.abspath(options.binary), seed, options.slowness, options.ways == "yes")
+    run = plan(options, seed)
     try:
         broken = run.live(options.engine)
         print("\n".join([f"{'FAILED' if broken else 'ok':8}{run.story[0]}", *run.story[1:], *broken[:MOST_SHOWN]]))
@@ -33,14 +38,14 @@ def live(options, seed):
 def live_apart(options, seed):
     """In a process of its own, so that runs don't wait for one interpreter."""
     command = [sys.executable, "-B", __file__, options.binary, str(seed), f"--slowness={options.slowness}"]
-    command += [f"--engine={options.engine}", f"--ways={options.ways}"]
+    command += [f"--engine={options.engine}", f"--ways={options.ways}", f"--encrypt={options.encrypt}"]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout, end="", flush=True)
     return done.returncode == 0
 
 
 def show_schedule(options, seed):
-    run = Run(options.binary, seed, options.slowness, options.ways == "yes")
+    run = plan(options, seed)
     print(run.story[0], *(" + ".join(str(mishap) for _, _, mishap in part) for part in run.episodes), sep="\n    ")
 
 
@@ -52,6 +57,7 @@ def main():
     parser.add_argument("--slowness", type=int, default=1, help="stretches all times, for a slow computer")
     parser.add_argument("--engine", default="", help="the engine that the lab must have chosen")
     parser.add_argument("--ways", choices=["yes", "no"], default="yes", help="no: the kernel has no NAT by nftables")
+    parser.add_argument("--encrypt", choices=["yes", "no", "some"], default="some", help="some: two of five seeds")
     parser.add_argument("--list", action="store_true", help="print the schedules, and run nothing")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))

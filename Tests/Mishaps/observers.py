@@ -65,6 +65,23 @@ class RouteLog:
         self.process.terminate()
 
 
+class Eavesdropper:
+    """Listens at the hosts' switch until it finds the clients' bytes."""
+
+    def __init__(self, lab):
+        program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "eavesdropper.py")
+        command = lab.command("exec", "h1", "--", "nsenter", "--target", 1, "--net", sys.executable, "-B", program)
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        if self.process.stdout.readline() != "listening\n":
+            raise Broken("the eavesdropper doesn't start")
+
+    def finding(self):
+        return None if self.process.poll() is None else self.process.stdout.read().strip() or "it has failed"
+
+    def stop(self):
+        self.process.terminate()
+
+
 class Writer:
     """Makes bridges, each by another node."""
 

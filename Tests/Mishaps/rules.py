@@ -22,7 +22,23 @@ class Judge:
 
     def at_worst(self, start, end):
         """The world with all mishaps that may have lasted at some time between two moments."""
-        return self.world([m for m in self.run.mishaps if m.beginning <= end and m.ended >= start])
+        lasting = [m for m in self.run.mishaps if m.beginning <= end and m.ended >= start]
+        world = self.world(lasting)
+        if self.run.layout.encrypts:
+            world.keyless = {pair for cut in lasting for pair in self.without_keys(cut, end)}
+        return world
+
+    def without_keys(self, cut, end):
+        """The pairs of hosts that a cut keeps from exchanging keys, after one of the two has started."""
+        for a, b, channel in cut.lost:
+            since = cut.beginning
+            # Several cuts may follow each other.
+            for other in reversed(self.run.mishaps):
+                if {(a, b, "tcp"), (b, a, "tcp")} & other.lost and other.ended + self.moving >= since:
+                    since = min(since, other.beginning)
+            starts = (m for m in self.run.mishaps if m.beginning <= end and m.ended + self.moving >= since)
+            if channel == "tcp" and any({a, b} & m.down for m in starts):
+                yield frozenset((a, b))
 
     def at_best(self, start, end):
         """The world with the mishaps that lasted all the time between two moments."""
@@ -89,5 +105,12 @@ class Judge:
             elif harm and not reading.explained:
                 yield f"status has no remedy {where}, while {harm}: {reading.problems}"
 
+    def nothing_leaks(self):
+        finding = self.run.eavesdropper.finding()
+        if self.run.layout.encrypts and finding:
+            yield f"encrypted tunnels can be read {finding}"
+        elif not self.run.layout.encrypts and len(self.run.layout.hosts) > 1 and not finding:
+            yield "the eavesdropper can't read clear tunnels"
+
     def verdicts(self):
-        return [*self.packets_go_on(), *self.changes_go_on(), *self.green_means_working()]
+        return [*self.packets_go_on(), *self.changes_go_on(), *self.green_means_working(), *self.nothing_leaks()]

@@ -12,7 +12,7 @@ import time
 import schedule
 from lab import Broken, Lab, wait_for
 from layout import BEYOND, GATEWAYS, WAY_OUT, Layout
-from observers import Clients, Reader, RouteLog, Writer
+from observers import Clients, Eavesdropper, Reader, RouteLog, Writer
 from rules import Judge
 
 # Seconds in which all has to work and be green again, once the last mishap has ended.
@@ -21,22 +21,22 @@ CRASH = re.compile(r"Fatal error|Signal \d+: |ended with status (13[2-69]|159)\b
 
 
 class Run:
-    def __init__(self, binary, seed, slowness, has_ways):
+    def __init__(self, binary, seed, slowness, has_ways, encrypts):
         """`slowness` stretches all times, for a computer that is so many times slower."""
         self.seed = seed
         self.slowness = slowness
         self.timeout = 2.5 * slowness
         source = random.Random(seed)
         shares_cards = has_ways and seed % 2 == 1
-        self.layout = Layout(source, slowness, has_ways, shares_cards)
+        self.layout = Layout(source, slowness, has_ways, shares_cards, encrypts)
         while len(self.layout.hosts) < schedule.first_kind(seed).least_hosts:
-            self.layout = Layout(source, slowness, has_ways, shares_cards)
+            self.layout = Layout(source, slowness, has_ways, shares_cards, encrypts)
         self.episodes = schedule.draw(seed, source, self.layout)
         self.lab = Lab(binary, f"mishaps-{seed}-{os.getpid()}")
         self.mishaps = []
         self.story = [f"seed {seed}: {self.layout}"]
         self.began = time.monotonic()
-        self.clients = self.writer = self.reader = self.routes = None
+        self.clients = self.writer = self.reader = self.routes = self.eavesdropper = None
 
     def clock(self, moment):
         return f"{moment - self.began:.1f} s"
@@ -48,7 +48,7 @@ class Run:
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as manifest:
             print(self.layout.manifest(), file=manifest, flush=True)
             headline = self.lab.run("up", manifest.name, "--disks", "--no-check")
-        if engine and f" {engine} datapath" not in headline:
+        if engine and f", {engine} " not in headline:
             raise Broken(f"it is not the {engine} datapath: {headline}")
         for network, gateway in zip(("10.5.0.0/24", "fd00:5::/64"), GATEWAYS):
             self.lab.at("desk", "ip", "route", "replace", network, "via", gateway)
@@ -57,6 +57,7 @@ class Run:
         nodes = self.lab.request("h1", "GET", "/v1/cluster", seconds=30)["nodes"]
         self.voters = {node["name"] for node in nodes if node["role"] == "voter"}
         self.routes = RouteLog(self.lab)
+        self.eavesdropper = Eavesdropper(self.lab)
         self.clients = Clients(self.lab, self.layout, 0.5 * self.slowness, self.timeout)
         self.writer = Writer(self.lab, self.layout, 0.4 * self.slowness)
         self.reader = Reader(self.lab, self.layout, 1 * self.slowness)
@@ -174,7 +175,7 @@ class Run:
         return place
 
     def stop(self):
-        for observer in (self.clients, self.reader, self.routes):
+        for observer in (self.clients, self.reader, self.routes, self.eavesdropper):
             if observer:
                 observer.stop()
         self.lab.run("down")

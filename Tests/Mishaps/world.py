@@ -11,6 +11,8 @@ class World:
         for name in ("down", "hanging", "full", "lost", "narrow", "dead"):
             setattr(self, name, {item for mishap in mishaps for item in getattr(mishap, name)})
         self.running = [host for host in layout.hosts if host not in self.down]
+        # Pairs of hosts whose tunnel may lack keys.
+        self.keyless = set()
 
     def is_open(self, a, b, channel):
         return not ({a, b} & self.down or {(a, b, channel), (b, a, channel)} & self.lost)
@@ -20,6 +22,8 @@ class World:
 
     def carries(self, a, b):
         """Whether connections can pass between two hosts: their packets, and by some means their state."""
+        if frozenset((a, b)) in self.keyless:
+            return False
         has_state = self.is_open(a, b, "udp") or self.is_open(a, b, "tcp")
         return self.is_open(a, b, "tunnel") and has_state and not self.is_narrow(a, b)
 
