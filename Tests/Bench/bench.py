@@ -14,6 +14,7 @@ import argparse, asyncio, json, os, re, shutil, signal, statistics, subprocess, 
 import cluster as clusters
 import harness
 from conntrackd import Conntrackd
+from encrypted import encrypted
 from etcd import Etcd
 from harness import (CLEANUP, RESULTS, attempt, busy, clean_up, daemon, inside, machine, middle, namespace, note, paused,
                      reaches, result, rss_mb, run, stage, tcp, wait_for)
@@ -495,7 +496,7 @@ def guest(options, part, seconds):
 
 
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
-PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "outside": outside, "agreement": agreement,
+PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "encrypted": encrypted, "outside": outside, "agreement": agreement,
          "convergence": convergence, "migration": migration, "capacity": capacity}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600)}
 
