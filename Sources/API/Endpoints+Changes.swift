@@ -172,9 +172,13 @@ struct ChangeEndpoints {
         var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
             "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
         }
-        if !notes.isEmpty, case let zones = manifest.topology.zones, zones.values.contains(where: \.encrypts) {
-            notes += zones.filter { !$0.value.encrypts }.keys.sorted().map {
-                "the zone \($0) isn't encrypted, and hosts that share it send a part of their packets by it"
+        if !notes.isEmpty {
+            notes += Set(manifest.topology.hosts.keys.flatMap(manifest.topology.tunnelWarnings)).sorted().map {
+                "warning: \($0)"
+            }
+            if try !call.flag("wait"), manifest.topology.zones.values.contains(where: { $0.afterNextStep != nil }) {
+                notes.append(
+                    "encryption is switched in steps that need all nodes: selvage tunnels shows when it is done")
             }
         }
         for item in plan.items {

@@ -85,6 +85,10 @@ package struct ManifestReader {
         for key in defaults.compactMap({ ObjectKey($0, "default") }) {
             let object = TopologyObject(
                 key, from: key.kind.ownMembers(of: root), yaml, in: topology, onto: topology[key])
+            // The later value would win, and could switch encryption off unseen.
+            if root["encrypt"] != nil, let again = root[key.kind.section]?["default"]?["encrypt"] {
+                yaml.mistake(again, key.label, "has encrypt here and at the top", "leave out one of them")
+            }
             if object != topology[key] { add(object, at: root) }
         }
         for kind in single {
@@ -93,7 +97,9 @@ package struct ManifestReader {
         }
         for kind in kinds { readSection(kind, root[kind.section], within: nil) }
         if root["tenants"] == nil, !others.contains(where: { $0.kind.layout == .top }) {
-            return yaml.mistake(root, "", "no tenants", "add tenants: with at least one bridge or router")
+            return yaml.mistake(
+                root, "", "no tenants", "add tenants: with at least one bridge or router, or tenants: {} to change none"
+            )
         }
         for tenant in yaml.members(root["tenants"], "tenants") where yaml.name(tenant.key, tenant.name, "tenant") {
             readTenant(tenant.key, tenant.value)

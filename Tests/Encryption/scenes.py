@@ -11,6 +11,7 @@ from wire import DATA, long_line, pcap, send, with_data
 
 # isort: split
 from checks import check, refused
+from cluster import Refused
 from pings import Pings
 from servers import blocks, page
 
@@ -31,6 +32,18 @@ def all_up(*hosts, encrypted=True):
 
 def says(host, words):
     return soon(lambda: words in host.status(), f"'{words}' in the status of {host.name}")
+
+
+def is_held_up(host, reason, **manifest):
+    """Applies a manifest until the command gives this reason. It must never succeed."""
+    def attempt():
+        try:
+            apply(host, seconds=3, **manifest)
+        except Refused as error:
+            return reason in error.text and error.code == 1
+        raise AssertionError(f"the switch was done, in place of: {reason}")
+
+    return soon(attempt, reason)
 
 
 def arrivals(host):
@@ -94,7 +107,7 @@ def obstacles(listener, h1, h2):
     h2.drop(f"udp dport {PORT}")
     ping = pings(h1, h2)
     ping.begin("a closed port")
-    refused("a closed port holds the switch up", f"open UDP {PORT}", 1, lambda: apply(h1, seconds=8, encrypt=True))
+    check("a closed port holds the switch up", is_held_up(h1, f"open UDP {PORT}", encrypt=True))
     check("status names it", soon(lambda: "waits for h2" in h1.selvage("status"), "the alarm"))
     refused("doctor names it", f"UDP {PORT} (encrypted tunnels) of h2", 1, lambda: h1.selvage("doctor"))
     h2.run("nft flush ruleset")
@@ -106,13 +119,16 @@ def missing(listener, h1, h2, h3):
     found([h1, h2, h3])
     soon(lambda: "1 more may fail" in h1.selvage("cluster status"), "three voters")
     h3.stop()
-    refused("a stopped node holds the switch up", "h3: its node doesn't answer", 1, lambda: apply(h1, seconds=5, encrypt=True))
+    check("a stopped node holds the switch up", is_held_up(h1, "h3: its node doesn't answer", encrypt=True))
     refused("so it does for a manifest that changes something else", "h3: its", 1, lambda: apply(h1, seconds=1, encrypt=True, tenants={"b": {"bridges": {"b": {}}}}))
     h3.start()
     check("its start ends that", all_up(h1, h2, h3))
+    h3.stop()
+    check("switching off waits too", is_held_up(h1, "h3: its node doesn't answer", encrypt=False))
+    check("and can be taken back without it", apply(h1, encrypt=True) and all(tunnel["encrypted"] for tunnel in h1.tunnels()))
     apply(h1, zones={"far": {"encrypt": False}},
           hosts={"h8": {"zones": {"far": "198.17.0.8"}}, "h1": {"zones": {"default": h1.address, "far": h1.address}}})
-    check("status warns of clear tunnels to public addresses", says(h1, "warning: h1: tunnels to h8") and "warning" not in h2.status())
+    check("status warns of clear tunnels to public addresses", says(h1, "zone far aren't encrypted, and use public") and "warning" not in h2.status())
 
 
 def keys(listener, h1, h2):

@@ -36,9 +36,20 @@ import Wire
         ("encrypt: true, hosts: { a: { address: 'fe80::1' } }", "link-local"),
         ("encrypt: true, hosts: { a: { address: '2001:db8::1' }, b: { address: 192.0.2.2 } }", "one family"),
         ("encryption: on", "encrypt"),
+        ("encrypt: true, zones: { default: { encrypt: false } }", "here and at the top"),
     ]) func `tunnels that can't work are refused`(_ keys: String, _ reason: String) {
         let error = #expect(throws: ManifestError.self) { try read(keys) }
         #expect(error.map { "\($0)".contains(reason) } == true)
+    }
+
+    @Test(arguments: [
+        ("mtu: 1391, zones: { lan: {} }", ["too little for their IPv6"]), ("mtu: 1392, zones: { lan: {} }", []),
+        ("zones: { lan: { encrypt: false } }", ["carry a part"]),
+    ]) func `a small MTU and a clear second zone get a warning`(_ keys: String, _ expected: [String]) throws {
+        let hosts = [1, 2].map { "h\($0): { zones: { default: 192.0.2.\($0), lan: 10.0.0.\($0) } }" }.joined(
+            separator: ", ")
+        let warnings = try read("encrypt: true, \(keys), hosts: { \(hosts) }").tunnelWarnings(at: "h1")
+        #expect(warnings.count == expected.count && zip(warnings, expected).allSatisfy { $0.contains($1) })
     }
 
     @Test func `the inner address of an IPv6 host never changes`() {

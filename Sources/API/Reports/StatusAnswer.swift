@@ -92,7 +92,7 @@ extension StatusAnswer {
         alarms = raised.map {
             RaisedAlarm(kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy)
         }
-        self.warnings = topology.clearTunnelWarnings(at: agent.host)
+        self.warnings = topology.tunnelWarnings(at: agent.host)
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes
         for peer in replica?.peers ?? [] {

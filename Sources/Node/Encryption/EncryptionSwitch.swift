@@ -83,10 +83,13 @@ final class EncryptionSwitch: NodeService {
         let waiting = await obstacles(in: zone)
         guard waiting.isEmpty else {
             let subject = "switching encryption \(zone.encrypts ? "on" : "off") in the zone \(zone.name)"
+            let risk =
+                zone.step == .on
+                ? "" : ", and hosts \(zone.carrier == .esp ? "accept" : "send") clear packets meanwhile"
             return waiting.sorted(by: <).map { host, reason in
                 Alarm(
                     .encryption, about: "\(zone.name) \(host)",
-                    "\(subject) waits for \(host), and clear packets are accepted meanwhile", remedy: reason)
+                    "\(subject) waits for \(host)\(risk)", remedy: reason)
             }
         }
         if next.afterNextStep == nil { try? await Task.sleep(for: Self.drainTime) }
@@ -105,8 +108,8 @@ final class EncryptionSwitch: NodeService {
 
     /// The hosts that aren't ready for a zone's next step, each with reason and remedy.
     private func obstacles(in zone: TunnelZone) async -> [String: String] {
-        // Opening a second tunnel harms no host that lags: all have taken the step to which this one returns.
-        if zone.carriers.count == 1 { return [:] }
+        // A second tunnel harms no host that lags. But protection isn't given up while the switch can't be finished.
+        if zone.step == .off { return [:] }
         let state = context.replica.state
         let nodes = state.nodes.values.filter { state.topology.hosts[$0.name]?.tunnelAddresses[zone.name] != nil }
         var request = ByteWriter()

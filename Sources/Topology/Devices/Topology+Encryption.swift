@@ -34,24 +34,6 @@ extension Topology {
         Set((hosts[host]?.tunnelAddresses ?? [:]).filter { zones[$0.key]?.encrypts == true }.values.map(\.family))
     }
 
-    /// One line for each zone in which a host has clear tunnels to or from a public address.
-    package func clearTunnelWarnings(at host: String) -> [String] {
-        var exposed: [String: [String]] = [:]
-        for other in hosts.keys.sorted() where other != host {
-            for tunnel in tunnels(from: host, to: other)
-            where !tunnel.zone.encrypts && (tunnel.local.isPublicIPv4 || tunnel.remote.isPublicIPv4) {
-                exposed[tunnel.zone.name, default: []].append(other)
-            }
-        }
-        return exposed.sorted { $0.key < $1.key }.map { zone, others in
-            let setting =
-                zone == "default"
-                ? "encrypt: true" : "zones: { \(zone): { encrypt: true, mtu: \(zones[zone]?.underlayMTU ?? 1500) } }"
-            return "tunnels to \(others.count > 3 ? "\(others.count) hosts" : others.joined(separator: ", ")) "
-                + "use public addresses and aren't encrypted: echo '{ \(setting), tenants: {} }' | selvage apply - --wait"
-        }
-    }
-
     /// Tunnel addresses that can't work, unless `old` had them too. Earlier versions stored some, so the log accepts them.
     package func tunnelProblems(since old: Topology) -> [Problem] {
         if hosts == old.hosts, zones == old.zones { return [] }
@@ -90,14 +72,6 @@ extension Topology {
 }
 
 extension IPAddress {
-    /// Networks that the Internet doesn't route (RFC 6890).
-    private static let unrouted = [
-        "0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24",
-        "192.0.2.0/24", "192.168.0.0/16", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "224.0.0.0/3",
-    ].compactMap { try? Prefix(parsing: $0) }
-
-    fileprivate var isPublicIPv4: Bool { family == .ipv4 && !Self.unrouted.contains { $0.contains(self) } }
-
     /// The address that stands for this tunnel address in flows, and inside encrypted packets. For IPv6 it is a hash in
     /// the reserved 240.0.0.0/5. All versions must compute the same.
     package var innerTunnelAddress: IPv4Address {
