@@ -201,7 +201,7 @@ struct NodeResponder: NodeInterface {
             let turnEnd = ContinuousClock.now + .seconds(1)
             let isApplied = await ask(node, toApply: revision, seconds: 1)
             // A request fails early if there is no connection.
-            if isApplied == true || .now < turnEnd || .now >= deadline { return isApplied }
+            if isApplied == true || isApplied == nil && .now < turnEnd || .now >= deadline { return isApplied }
         }
     }
 

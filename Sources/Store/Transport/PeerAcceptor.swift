@@ -72,6 +72,8 @@ final class InboundPeer: ChannelInboundHandler {
         isKnown = true
         timer?.cancel()
         decoder.trust()
+        // Not earlier, or strangers' handshakes could fill the nodes' queue.
+        PeerTransport.prioritize(context.channel)
         transport.listener.accepted(self)
     }
 

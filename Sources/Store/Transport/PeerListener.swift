@@ -51,7 +51,6 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             throw StoreRefusal.busy
         }
         connections += 1
-        PeerTransport.prioritize(channel)
         let decoder = FrameDecoder()
         let peer = InboundPeer(transport, decoder, source: source)
         inbound[ObjectIdentifier(peer)] = peer
