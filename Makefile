@@ -66,7 +66,7 @@ lint:                ## formatting and file rules; shellcheck, ruff and mypy for
 		{ print FILENAME ":" FNR ": say above it what this type is for"; bad = 1 } !/^ *@/ { above = $$0 } END { exit bad }'
 
 examples: build setup-test   ## every example in a lab, with real clients, as this user and as an unprivileged one
-	Tests/Lab/runner-test.sh $(abspath $(BIN))
+	$(if $(filter alone,$(PART)),@true,Tests/Lab/runner-test.sh $(abspath $(BIN)))
 	Tests/Lab/run.sh $(abspath $(BIN)) $(or $(PART),all) $(DEPTH)
 
 sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clusters from FROM on, and known bugs that must show
