@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
+import Linux
 import Synchronization
 import Topology
 import Wire
@@ -71,14 +72,14 @@ package struct RouteKey: LearnedKey {
 /// Keys of routes that changed since the last ``take()``.
 final class RouteNews: Sendable {
     private let keys = Mutex<Set<RouteKey>>([])
-    private let tell = Mutex<(@Sendable () -> Void)?>(nil)
+    private let tell = Hook<@Sendable () -> Void>()
 
     func add(_ key: RouteKey) {
         let isFirst = keys.withLock { keys in
             defer { keys.insert(key) }
             return keys.isEmpty
         }
-        if isFirst { tell.withLock { $0 }?() }
+        if isFirst { tell.closure?() }
     }
 
     func take() -> Set<RouteKey> {
@@ -88,7 +89,7 @@ final class RouteNews: Sendable {
         }
     }
 
-    func set(_ tell: (@Sendable () -> Void)?) { self.tell.withLock { $0 = tell } }
+    func set(_ tell: (@Sendable () -> Void)?) { self.tell.set(tell) }
 }
 
 extension StateTable {

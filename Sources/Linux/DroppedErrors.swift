@@ -28,18 +28,18 @@ package enum DroppedErrors {
     }
 
     private static let tally = Mutex(Tally())
-    private static let log = Mutex<(@Sendable (String) -> Void)?>(nil)
+    private static let log = Hook<@Sendable (String) -> Void>()
 
     /// Errors since the process started.
     package static var count: UInt64 { tally.withLock { $0.count } }
 
-    package static func setLog(_ write: @escaping @Sendable (String) -> Void) { log.withLock { $0 = write } }
+    package static func setLog(_ write: @escaping @Sendable (String) -> Void) { log.set(write) }
 
     /// - Parameter effect: the consequence for the operator, as "a port stays in the datapath".
     package static func note(_ effect: StaticString, _ error: any Error) {
         let text = "\(error)"
         guard let line = tally.withLock({ $0.add(effect, text, now: monotonicNanoseconds()) }) else { return }
-        log.withLock { $0 }?(line)
+        log.closure?(line)
     }
 
     /// Like `try?`, but notes the error.
