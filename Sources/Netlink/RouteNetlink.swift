@@ -133,6 +133,8 @@ package struct RouteNetlink: Sendable {
                 data.attribute(25, UInt8(1))  // IFLA_VXLAN_COLLECT_METADATA
                 data.attribute(7, UInt8(0))  // IFLA_VXLAN_LEARNING
                 data.attribute(20, UInt8(1))  // IFLA_VXLAN_UDP_ZERO_CSUM6_RX
+                // IFLA_VXLAN_PORT_RANGE: 64 source ports. Each takes an entry of the host's conntrack table for each peer.
+                data.attribute(10, bytes: [0xf0, 0, 0xf0, 64])
                 data.attribute(15, port.bigEndian)  // IFLA_VXLAN_PORT
             }
         }
