@@ -11,10 +11,13 @@ package protocol StateTransport: Sendable {
     /// Sends a datagram whose payload starts after ``headroom`` bytes. Called on packet threads and the replication's thread,
     /// so it must not wait.
     func send(_ datagram: consuming [UInt8], to peer: PeerID)
+    /// Delivers the datagrams that have arrived, on the caller's thread. Returns the number of all that were ever delivered.
+    func receiveWaiting() -> UInt64
 }
 
 extension StateTransport {
     package var headroom: Int { 0 }
+    package func receiveWaiting() -> UInt64 { 0 }
 }
 
 /// Counters of replication.
@@ -238,6 +241,9 @@ package final class FlowReplication: Sendable {
     }
 
     // MARK: - Receiving
+
+    /// See ``StateTransport/receiveWaiting()``.
+    package func receiveWaiting() -> UInt64 { transport.receiveWaiting() }
 
     /// Handles a datagram from a peer that the transport authenticated.
     /// - Parameter onMembership: gets the messages of the membership protocol, which shares the datagrams.

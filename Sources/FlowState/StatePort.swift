@@ -61,6 +61,8 @@ package final class StatePort: StateTransport {
     static let largest = 9000
     /// Datagrams that are read before due work is done.
     private static let burst = Int(CL_DATAGRAMS_AT_ONCE)
+    /// Bursts that ``receiveWaiting()`` reads at most.
+    private static let waitingBursts = 256
 
     /// Minimum time between two reads while datagrams keep arriving, nanoseconds. Reading several at once costs little more
     /// than reading one.
@@ -112,6 +114,27 @@ package final class StatePort: StateTransport {
             self.epoch = epoch
         }
     }
+    /// What a thread needs to read datagrams.
+    private final class Inbox: @unchecked Sendable {  // only used with `inbox` locked
+        /// Not initialized: only the pages that datagrams reach take memory.
+        let buffer = UnsafeMutableRawPointer.allocate(byteCount: StatePort.largest * StatePort.burst, alignment: 16)
+        var lengths = [Int32](repeating: 0, count: StatePort.burst)
+        var openers: [PeerID: [UInt8: Opener]] = [:]
+        var delivered: UInt64 = 0
+        let receive: @Sendable ([UInt8], PeerID, UInt64) -> Void
+        let greeted: @Sendable (PeerID, UInt64) -> Void
+
+        init(
+            receive: @escaping @Sendable ([UInt8], PeerID, UInt64) -> Void,
+            greeted: @escaping @Sendable (PeerID, UInt64) -> Void
+        ) {
+            (self.receive, self.greeted) = (receive, greeted)
+        }
+
+        deinit { buffer.deallocate() }
+    }
+    /// Locked until what was read is delivered. So whoever finds the socket empty knows that nothing is half-way.
+    private let inbox = Mutex<Inbox?>(nil)
     private let sending = Mutex(Sending())
     private let receiving = Mutex(Receiving())
     private let isStopping = Atomic<Bool>(false)
@@ -306,14 +329,11 @@ package final class StatePort: StateTransport {
     ///   - step: does due work and returns the time when more is due. Times are nanoseconds of the monotonic clock.
     ///   - greeted: takes a peer and a start of it that is later than the known one.
     package func run(
-        receive: ([UInt8], PeerID, UInt64) -> Void, step: (UInt64) -> UInt64,
-        greeted: (PeerID, UInt64) -> Void = { _, _ in }
+        receive: @escaping @Sendable ([UInt8], PeerID, UInt64) -> Void, step: (UInt64) -> UInt64,
+        greeted: @escaping @Sendable (PeerID, UInt64) -> Void = { _, _ in }
     ) {
-        var openers: [PeerID: [UInt8: Opener]] = [:]
-        // Not initialized: only the pages that datagrams reach take memory.
-        let buffer = UnsafeMutableRawPointer.allocate(byteCount: StatePort.largest * StatePort.burst, alignment: 16)
-        defer { buffer.deallocate() }
-        var lengths = [Int32](repeating: 0, count: StatePort.burst)
+        inbox.withLock { $0 = Inbox(receive: receive, greeted: greeted) }
+        defer { inbox.withLock { $0 = nil } }
         var due: UInt64 = 0
         var last: UInt64 = 0
         // Reads left before the thread waits in epoll.
@@ -332,30 +352,48 @@ package final class StatePort: StateTransport {
                 }
                 now = monotonicNanoseconds()
             }
-            var count: Int32 = 0
             if mayRead {
                 let isSoon = now < last &+ StatePort.pause
                 if isSoon { cl_pause(last &+ StatePort.pause - now) }
-                count = cl_datagram_receive(
-                    socket.number, buffer, StatePort.largest, Int32(StatePort.burst), &lengths)
+                let count = inbox.withLock { $0.map(deliverBurst) ?? 0 }
                 // A full burst means that more is waiting: read on without a pause.
                 last = count < StatePort.burst ? monotonicNanoseconds() : 0
                 readsLeft = count > 0 && isSoon ? StatePort.emptyReads : max(0, readsLeft - 1)
             }
-            if isStale.exchange(false, ordering: .acquiring) { openers.removeAll() }
-            now = monotonicNanoseconds()
-            for place in 0..<max(0, Int(count)) {
-                // Longer datagrams were truncated: reject them as malformed.
-                let length = lengths[place] > StatePort.largest ? 0 : Int(lengths[place])
-                let datagram = UnsafeMutableRawBufferPointer(start: buffer + place * StatePort.largest, count: length)
-                if StatePort.isGreeting(datagram) {
-                    if let (sender, epoch) = open(greeting: datagram) { greeted(sender, epoch) }
-                } else if let (bytes, sender) = open(datagram, &openers) {
-                    receive(bytes, sender, now)
-                }
-            }
-            due = step(now)
+            due = step(monotonicNanoseconds())
         }
+    }
+
+    package func receiveWaiting() -> UInt64 {
+        inbox.withLock { inbox in
+            guard let inbox else { return 0 }
+            let before = inbox.delivered
+            for _ in 0..<StatePort.waitingBursts { if deliverBurst(inbox) < StatePort.burst { break } }
+            // Acknowledgements and requests may be due sooner now.
+            if inbox.delivered != before { wake() }
+            return inbox.delivered
+        }
+    }
+
+    /// Returns the number of datagrams that were read.
+    private func deliverBurst(_ inbox: Inbox) -> Int {
+        let count = Int(
+            cl_datagram_receive(socket.number, inbox.buffer, StatePort.largest, Int32(StatePort.burst), &inbox.lengths))
+        guard count > 0 else { return 0 }
+        if isStale.exchange(false, ordering: .acquiring) { inbox.openers.removeAll() }
+        let now = monotonicNanoseconds()
+        for place in 0..<count {
+            // Longer datagrams were truncated: reject them as malformed.
+            let length = inbox.lengths[place] > StatePort.largest ? 0 : Int(inbox.lengths[place])
+            let datagram = UnsafeMutableRawBufferPointer(start: inbox.buffer + place * StatePort.largest, count: length)
+            if StatePort.isGreeting(datagram) {
+                if let (sender, epoch) = open(greeting: datagram) { inbox.greeted(sender, epoch) }
+            } else if let (bytes, sender) = open(datagram, &inbox.openers) {
+                inbox.receive(bytes, sender, now)
+                inbox.delivered &+= 1
+            }
+        }
+        return count
     }
 
     private static func isGreeting(_ datagram: UnsafeMutableRawBufferPointer) -> Bool {

@@ -61,6 +61,8 @@ package final class StateStream: StateTransport {
         self.request = request
     }
 
+    package func receiveWaiting() -> UInt64 { datagrams.receiveWaiting() }
+
     /// Sets the peers with their starts.
     package func setPeers(_ epochs: [PeerID: UInt64], now: UInt64) {
         state.withLock { state in

@@ -115,7 +115,7 @@ final class StateService: NodeService, ReplicationSource {
     func connect() throws {
         _ = try NamedThread("sel-state") { [self] in
             port.run(
-                receive: { datagram, peer, now in
+                receive: { [self] datagram, peer, now in
                     stream.noteDatagram(from: peer, now: now)
                     replication.receive(datagram, from: peer, now: now, onMembership: heard)
                 },

@@ -25,6 +25,8 @@ private final class Pair: Sendable {
     let ports: (UInt16, UInt16)
     let got = Mutex<[String]>([])
     let greeted = Mutex<[UInt64]>([])
+    /// Stops the second port's thread at its next step, and shows that it has.
+    let stall = Mutex((isWanted: false, hasBegun: false))
     private let threads = Mutex<[NamedThread]>([])
 
     /// A port of a node, at a number that is free: many tests may run on one machine.
@@ -47,7 +49,14 @@ private final class Pair: Sendable {
             self.b.run(
                 receive: { bytes, sender, _ in
                     self.got.withLock { $0.append("\(sender.value) \(String(decoding: bytes, as: UTF8.self))") }
-                }, step: { $0 + 10_000_000 }, greeted: { _, epoch in self.greeted.withLock { $0.append(epoch) } })
+                },
+                step: { now in
+                    while self.stall.withLock({ $0.isWanted }) {
+                        self.stall.withLock { $0.hasBegun = true }
+                        usleep(1000)
+                    }
+                    return now + 10_000_000
+                }, greeted: { _, epoch in self.greeted.withLock { $0.append(epoch) } })
         }
         threads.withLock { $0.append(thread) }
     }
@@ -79,6 +88,19 @@ private final class Pair: Sendable {
 @Suite(.serialized) struct StatePortTests {
     private let one = [UInt8](repeating: 1, count: 32)
     private let two = [UInt8](repeating: 2, count: 32)
+
+    @Test func `another thread delivers waiting datagrams while the port's own gets no processor`() throws {
+        let pair = try Pair()
+        defer { pair.end() }
+        for port in [pair.a, pair.b] { try port.setSecrets([1: one], active: 1) }
+        pair.stall.withLock { $0.isWanted = true }
+        defer { pair.stall.withLock { $0.isWanted = false } }
+        try #require(pair.until { pair.stall.withLock { $0.hasBegun } })
+        for number in 0..<100 { pair.a.send("\(number)", to: PeerID(2)) }
+        #expect(pair.got.withLock { $0.isEmpty })
+        #expect(pair.until { pair.b.receiveWaiting() == 100 })
+        #expect(Set(pair.got.withLock { $0 }) == Set((0..<100).map { "1 \($0)" }))
+    }
 
     @Test func `what is sealed arrives, in order of keys, and a secret that is gone opens nothing`() throws {
         let pair = try Pair()

@@ -50,7 +50,9 @@ private final class BenchNode: Sendable {
                 uniqueKeysWithValues: others.map { ($0.id, .init(host: "127.0.0.1", port: Int($0.number), epoch: 1)) }))
         replication.setPeers(Set(others.map(\.id)))
         let started = try NamedThread("state-\(id.value)") { [port, replication] in
-            port.run(receive: { replication.receive($0, from: $1, now: $2) }, step: { replication.step(now: $0) })
+            port.run(
+                receive: { [replication] in replication.receive($0, from: $1, now: $2) },
+                step: { replication.step(now: $0) })
         }
         thread.withLock { $0 = started }
     }
