@@ -13,6 +13,7 @@ import argparse, asyncio, json, os, re, shutil, signal, statistics, subprocess, 
 
 import cluster as clusters
 import harness
+from connections import connections
 from conntrackd import Conntrackd
 from encrypted import encrypted
 from etcd import Etcd
@@ -464,11 +465,17 @@ def simulate(options, work):
 
 def kernel_hosts(options, work):
     """In User-Mode Linux: two hosts with the kernel's datapath."""
+    hosts(options, work, "kernel", "kernel.hosts")
+
+
+def kernel_connections(options, work):
     # The guest has its modules elsewhere than modprobe looks for them, and nft can't load them itself.
     os.makedirs(f"{work}/root/lib")
     os.symlink("/usr/lib/uml/modules", f"{work}/root/lib/modules")
     run("modprobe", "-d", f"{work}/root", "-a", "nft_ct", "nf_conntrack_bridge")
-    hosts(options, work, "kernel", "kernel.hosts")
+    # The default of a host with more than 4 GB.
+    run("sysctl", "-qw", "net.netfilter.nf_conntrack_max=262144", "net.netfilter.nf_conntrack_buckets=262144")
+    connections(options, work, "kernel", "kernel.hosts")
 
 
 def guest(options, part, seconds):
@@ -477,7 +484,7 @@ def guest(options, part, seconds):
     uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../Kernel/uml")
     process = subprocess.Popen(
         [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
-         "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs)],
+         "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     failures = len(harness.FAILURES)
     try:
@@ -496,9 +503,9 @@ def guest(options, part, seconds):
 
 
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
-PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "encrypted": encrypted, "outside": outside, "agreement": agreement,
-         "convergence": convergence, "migration": migration, "capacity": capacity}
-KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600)}
+PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
+         "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity}
+KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600)}
 
 
 def main():
@@ -507,6 +514,7 @@ def main():
     parser.add_argument("tool")
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--before", default="", help="an earlier binary, as a further peer between hosts")
     parser.add_argument("--output", default="bench.json")
     parser.add_argument("--lane", choices=("here", "kernel"), default="here", help="kernel: this is the guest")
     parser.add_argument("--only", action="append", choices=(*PARTS, *KERNEL_PARTS), help="this part; may be given several times")

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Two hosts with a tunnel between them and a machine behind each: TCP, round trips and new connections.
+"""Two hosts with a tunnel between them and a machine behind each: TCP and round trips.
 
 Selvage, a Linux bridge and Open vSwitch carry the same traffic, in turn. All have the same underlay (a veth pair, MTU 1500),
 the same addresses and the same MTU in the machines. For new connections all of them are stateful firewalls that accept what
-the two machines open, and the answers.
+the first machine opens, and the answers.
 """
 import json, os, subprocess, sys
 
@@ -42,7 +42,6 @@ def place(host, address, interface="under"):
 class System:
     """Two hosts and two machines. `connect` joins the hosts by a tunnel, in place of the one before, and `secure` filters with
     connection state."""
-    figures = ("tcp", "rtt", "newflows")
 
     def __init__(self, tag, work):
         self.directory = os.path.join(work, tag)
@@ -67,17 +66,15 @@ tunnel: {tunnel}
 hosts: {{ n1: {{ address: 192.0.2.1 }}, n2: {{ address: 192.0.2.2 }} }}
 tenants:
   t:
-    securityGroups: {{ machines: {{ in: [{{ group: machines }}] }} }}
     bridges:
       b:
         ports:
-          a: {{ host: n1, interface: pa, mac: "0e:00:00:00:00:0a", address: 10.0.0.1/24{security} }}
-          b: {{ host: n2, interface: pb, mac: "0e:00:00:00:00:0b", address: 10.0.0.2/24{security} }}
+          a: {{ host: n1, interface: pa, mac: "0e:00:00:00:00:0a", address: 10.0.0.1/24 }}
+          b: {{ host: n2, interface: pb, mac: "0e:00:00:00:00:0b", address: 10.0.0.2/24 }}
 """
 
-    def __init__(self, work, binary, datapath):
-        super().__init__("hs", work)
-        self.tunnel, self.security = "gre", ""
+    def __init__(self, work, binary, datapath, tag="hs"):
+        super().__init__(tag, work)
         self.cluster = Cluster(binary, self.directory, hosts=list(zip(self.hosts, UNDERLAY)), datapath=datapath)
 
     def start(self):
@@ -86,15 +83,7 @@ tenants:
         self.cluster.grow()
 
     def connect(self, tunnel):
-        self.tunnel = tunnel
-        self.apply()
-
-    def secure(self):
-        self.security = ", security: machines"
-        self.apply()
-
-    def apply(self):
-        self.cluster.apply(self.MANIFEST.format(tunnel=self.tunnel, security=self.security), "--wait")
+        self.cluster.apply(self.MANIFEST.format(tunnel=tunnel), "--wait")
 
 
 class LinuxBridge(System):
@@ -106,7 +95,7 @@ table {family} hosts {{
         type filter hook forward priority 0; policy drop;
         {arp}
         ct state established accept
-        ip saddr {{ 10.0.0.1, 10.0.0.2 }} ct state new accept
+        ip saddr 10.0.0.1 ct state new accept
     }}
 }}
 """
@@ -118,6 +107,7 @@ table {family} hosts {{
         self.make_hosts()
         for host, (port, _, _) in zip(self.hosts, MACHINES):
             run("ip", "-n", host, "link", "add", "br0", "type", "bridge")
+            inside(host, "sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=0", check=False)
             run("ip", "-n", host, "link", "set", port, "master", "br0")
             run("ip", "-n", host, "link", "set", "br0", "up")
 
@@ -134,6 +124,7 @@ table {family} hosts {{
                 self.filter(host, "bridge", "ether type arp accept")
             except RuntimeError:
                 # This kernel has no connection tracking for bridges: br_netfilter passes their packets to IPv4's.
+                self.name = "linux-bridge, br_netfilter"
                 inside(host, "sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=1")
                 self.filter(host, "ip", "")
 
@@ -151,12 +142,11 @@ table=0,priority=10,arp,actions=NORMAL
 table=0,priority=5,ip,actions=ct(table=1)
 table=1,priority=10,ip,ct_state=+trk+est,actions=NORMAL
 table=1,priority=5,ip,nw_src=10.0.0.1,ct_state=+trk+new,actions=ct(commit),NORMAL
-table=1,priority=5,ip,nw_src=10.0.0.2,ct_state=+trk+new,actions=ct(commit),NORMAL
 """
 
-    def __init__(self, work, datapath, figures=System.figures):
+    def __init__(self, work, datapath):
         super().__init__("hk" if datapath == "system" else "ho", work)
-        self.datapath, self.figures = datapath, figures
+        self.datapath = datapath
         self.switches = [OpenVSwitch(host[:-2], self.directory, datapath) for host in self.hosts]
         self.name = self.switches[0].name
 
@@ -214,14 +204,13 @@ def has_gretap():
 
 def hosts(options, work, datapath="userspace", prefix="hosts"):
     systems = [Selvage(work, options.selvage, datapath), LinuxBridge(work)]
+    if options.before:
+        systems.append(Selvage(work, options.before, datapath, "he"))
+        systems[-1].name = "before"
     if tools := OpenVSwitch.missing():
         note(f"no peer: {', '.join(tools)} missing (Debian package openvswitch-switch)")
-    elif datapath == "kernel":
-        # Both datapaths are the kernel's. But Open vSwitch tracks connections in zones, which the guest's kernel lacks: the peer
-        # for new connections is the userspace datapath.
-        systems += [Switch(work, "system", ("tcp", "rtt")), Switch(work, "netdev", ("newflows",))]
     else:
-        systems.append(Switch(work, "netdev"))
+        systems.append(Switch(work, "system" if datapath == "kernel" else "netdev"))
     gretap = has_gretap()
     if not gretap:
         note("no peer linux-bridge for GRE: this kernel has no gretap")
@@ -261,19 +250,12 @@ def hosts(options, work, datapath="userspace", prefix="hosts"):
             for name in ("p50", "p99"):
                 take(system, f"rtt.{tunnel}.{name}", lambda: taken[name])
 
-    def open_connections(system, turn):
-        (_, mac, address), (_, other_mac, other) = MACHINES
-        taken = traffic(system, "connections", address, other, mac, other_mac, seconds, turn)
-        if taken["lost"]:
-            note(f"  {system.name}: {taken['lost']} connections were not answered, {taken['per_second']:.0f} a second were")
-        return taken["per_second"]
-
     def row(name, unit):
         ours, *theirs = [(system.name, values.get((name, system.name), ())) for system in systems]
         result(f"{prefix}.{name}", middle(ours[1]), unit, others=[(peer, middle(taken)) for peer, taken in theirs],
                runs=len(ours[1]))
 
-    running = each([s for s in systems if "tcp" in s.figures], "start", lambda s: s.start())
+    running = each(systems, "start", lambda s: s.start())
     for tunnel in ("gre", "vxlan"):
         ready = connect(running, tunnel)
         for _ in rounds(options.runs, longest):
@@ -290,11 +272,3 @@ def hosts(options, work, datapath="userspace", prefix="hosts"):
                     take(system, f"tcp.{tunnel}.gro", lambda: tcp(*system.machines, MACHINES[1][2], seconds))
             each(joining, "cables", lambda s: as_cards(s, False))
             row(f"tcp.{tunnel}.gro", "Gbit/s")
-    running += each([s for s in systems if "tcp" not in s.figures], "start", lambda s: s.start())
-    running = each([s for s in running if "newflows" in s.figures], "filter", lambda s: s.secure())
-    for tunnel in ("vxlan", "gre"):
-        ready = connect(running, tunnel)
-        for turn in rounds(options.runs, longest / 3):
-            for system in ready:
-                take(system, f"newflows.{tunnel}", lambda: open_connections(system, turn))
-        row(f"newflows.{tunnel}", "1/s")

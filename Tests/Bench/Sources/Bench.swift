@@ -8,6 +8,7 @@ struct Bench: AsyncParsableCommand {
         commandName: "selvage-bench",
         subcommands: [
             SimulateCommand.self, StateCommand.self, HostileCommand.self, BlastCommand.self, ConnectionsCommand.self,
+            ExchangesCommand.self,
             LogCommand.self,
             ApplyCommand.self,
             StoreCommand.self,

@@ -37,13 +37,13 @@ struct ConnectionsCommand: ParsableCommand {
 
     private final class Done: Sendable { let value = Atomic<Bool>(false) }
 
-    private static func enter(_ path: String) -> Bool {
+    static func enter(_ path: String) -> Bool {
         guard let number = try? SystemError.check(cl_open_path(path), "open") else { return false }
         let descriptor = Descriptor(number)
         return cl_enter(descriptor.number) == 0
     }
 
-    private static func address(_ text: String, _ port: UInt16) -> sockaddr_in {
+    static func address(_ text: String, _ port: UInt16) -> sockaddr_in {
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
         address.sin_port = port.bigEndian

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Glibc
+import Linux
+
+/// Whole connections, one at a time: connect, a byte each way, close. Prints their number.
+struct ExchangesCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(commandName: "exchanges")
+    @Option var from: String
+    @Option var to: String
+    @Option var destination: String
+    @Option var port: UInt16 = 8080
+    @Option var seconds = 2.0
+
+    func run() throws {
+        guard ConnectionsCommand.enter(to), let listener = open("0.0.0.0", by: bind), listen(listener, 128) == 0,
+            ConnectionsCommand.enter(from)
+        else { throw ValidationError("can't listen in \(to) and connect from \(from)") }
+        _ = try NamedThread("server") {
+            var byte: UInt8 = 0
+            while true {
+                let connection = accept(listener, nil, nil)
+                if read(connection, &byte, 1) == 1 { write(connection, &byte, 1) }
+                close(connection)
+            }
+        }
+        let end = monotonicNanoseconds() + UInt64(seconds * 1e9)
+        var (count, byte) = (0, UInt8(0))
+        while monotonicNanoseconds() < end {
+            // The server closes first, so that the client's ports are free at once.
+            guard let server = open(destination, by: connect), write(server, &byte, 1) == 1,
+                read(server, &byte, 1) == 1,
+                read(server, &byte, 1) == 0
+            else { throw SystemError(errno, "talk to \(destination) after \(count) connections") }
+            close(server)
+            count += 1
+        }
+        print(count)
+    }
+
+    private func open(_ address: String, by call: (Int32, UnsafePointer<sockaddr>?, socklen_t) -> Int32) -> Int32? {
+        let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        var one: Int32 = 1
+        setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &one, 4)
+        return withUnsafeBytes(of: ConnectionsCommand.address(address, port)) { bytes in
+            call(socket, bytes.assumingMemoryBound(to: sockaddr.self).baseAddress, socklen_t(bytes.count)) == 0
+                ? socket : nil
+        }
+    }
+}
