@@ -17,7 +17,7 @@ extension Simulator {
             finishError(view, place)
             return true
         }
-        if translating.isStatic { return true }
+        if translating.isStatic { return !translating.isRedirected || begin(nil, view, place, toward: next) }
         if let match = translating.match { return finish(match, place) }
         let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipSource)
         verdict.mask.includeSource(prefix: rounded(bits, key.ipSource.family.width))

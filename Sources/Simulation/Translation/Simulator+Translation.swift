@@ -20,7 +20,7 @@ struct TranslationProgress {
     var isDirect = false
     /// Whether a floating address redirected the packet.
     var isFloating = false
-    /// Whether the destination was translated without state. The source then stays unchanged.
+    /// Whether a client outside used a floating address. Its own address then stays unchanged.
     var isStatic = false
     /// Pool member chosen for a new connection.
     var balance: BalanceChoice?
@@ -59,14 +59,7 @@ extension Simulator {
         verdict.mask.includeDestination(prefix: rounded(bits, key.ipDestination.family.width))
         if mayReturn { verdict.mask.includeDestination(prefix: 128) }
         let floating = mayReturn ? view.pointee.floating(key.ipDestination) : nil
-        if let floating, floating.port == place.inPort {
-            if isTracing {
-                noteTranslation("destination \(key.ipDestination) is \(floating.target), by floating address", place)
-            }
-            setDestination(floating.target, port: nil)
-            translating.isStatic = true
-            return true
-        }
+        if let floating, floating.port == place.inPort { return float(to: floating.target, view, place, packet) }
         if isLater {
             guard lookUpFragment(place, packet), let match = translating.match else { return true }
             return apply(match, place)
@@ -107,6 +100,27 @@ extension Simulator {
         if target.kind == .pool { return balance(target.pool, place, packet, fallback: fallback) }
         guard target.first.family == key.ipDestination.family else { return true }
         return redirect(to: target, place)
+    }
+
+    /// Translates a floating address for a client outside. That needs state only at ports that other connections are redirected
+    /// to: a client may use one source port for both.
+    private mutating func float(
+        to machine: IPAddress, _ view: UnsafePointer<TranslationView>, _ place: FilterContext,
+        _ packet: borrowing SimulatedPacket
+    ) -> Bool {
+        if hasPorts, key.ipFragment != FragmentKind.later, view.pointee.redirected.holds(machine).isMember {
+            verdict.mask.include(.destinationPort)
+            if view.pointee.isTarget(machine, key.destinationPort, key.ipProtocol) {
+                guard lookUp(place, packet) else { return false }
+                if let match = translating.match, match.reply.source == machine { return apply(match, place) }
+                translating.match = nil
+                translating.isRedirected = mayBegin
+            }
+        }
+        if isTracing { noteTranslation("destination \(key.ipDestination) is \(machine), by floating address", place) }
+        setDestination(machine, port: nil)
+        translating.isStatic = true
+        return true
     }
 
     /// Whether the packet may be an answer from a machine that connections are redirected to.
