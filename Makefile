@@ -78,6 +78,8 @@ sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clust
 	.build/$(CONFIG)/selvage-sim --flows --mutants --seeds 1000 $(if $(DEPTH),--search)
 	.build/$(CONFIG)/selvage-sim --keys --from $(FROM) --seeds $(SEEDS)
 	.build/$(CONFIG)/selvage-sim --keys --mutants --seeds 1000 $(if $(DEPTH),--search)
+	.build/$(CONFIG)/selvage-sim --tracking --from $(FROM) --seeds $(if $(DEPTH),2000,$(FLOW_SEEDS))
+	.build/$(CONFIG)/selvage-sim --tracking --mutants --seeds 100 $(if $(DEPTH),--search)
 	.build/$(CONFIG)/selvage-sim --scale --hosts 100
 
 floors: build setup-test     ## what a simulated packet costs, and a node's memory, against the committed figures
@@ -144,11 +146,11 @@ kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }
 	SELVAGE=$(abspath $(BIN)) SELVAGE_TESTS=$(abspath .build/$(CONFIG)/selvagePackageTests.xctest) Tests/Kernel/run.sh $(DEPTH)
 
-guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor, neighbors, encryption or mishaps)
+guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor, neighbors, encryption, mishaps or tracking)
 	@.ci/setup guests
 	Tests/Guests/run.sh $(abspath $(BIN)) $(PART)
 	$(if $(PART),,Tests/Guests/firmware.sh $(abspath $(BIN)))
-	$(if $(PART),,Tests/Guests/run.sh $(abspath $(BIN)) encryption && Tests/Guests/run.sh $(abspath $(BIN)) mishaps)
+	$(if $(PART),,for part in encryption mishaps tracking; do Tests/Guests/run.sh $(abspath $(BIN)) $$part || exit; done)
 
 bench: build         ## figures against peers in the same run: a table, and bench.json
 	@.ci/setup bench

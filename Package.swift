@@ -156,7 +156,7 @@ let package = Package(
             "Agent",
             [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux",
-                "Netlink", "HostStack", .product(name: "DequeModule", package: "swift-collections"),
+                "Netlink", "HostStack", "CLinux", .product(name: "DequeModule", package: "swift-collections"),
             ]),
 
         // ... and how members of pools are checked, from inside their network.
@@ -314,7 +314,7 @@ let package = Package(
             name: "ClusterSimulation",
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent",
-                "Encryption", "TestSupport",
+                "Encryption", "Simulation", "TestSupport",
             ], path: "Tests/ClusterSimulation",
             swiftSettings: strict),
         .executableTarget(

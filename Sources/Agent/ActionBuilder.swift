@@ -41,7 +41,7 @@ struct ActionBuilder {
     /// The actions and the final mask of a verdict. Outputs to ports that aren't present are left out.
     static func actions(of verdict: borrowing Verdict, _ epoch: Epoch) -> (actions: [Action], mask: FlowMask) {
         guard let first = verdict.headers.first, !verdict.outputs.isEmpty || !verdict.copies.isEmpty else {
-            return ([], verdict.mask)
+            return (tracking(of: verdict), verdict.mask)
         }
         var builder = ActionBuilder(first, mask: verdict.mask)
         if case .exterior(let port)? = epoch.ingress(first.key.inPort) {
@@ -69,6 +69,7 @@ struct ActionBuilder {
                 builder.actions.append(.output(tunnel.port))
             }
         }
+        if !verdict.tracking.isEmpty { builder.actions = tracking(of: verdict) + builder.actions }
         // Meter what a machine sends on ingress, wherever it goes.
         if case .exterior(let port)? = epoch.ingress(first.key.inPort), let meter = epoch.meter(of: port, .egress),
             !builder.actions.isEmpty
@@ -83,6 +84,11 @@ struct ActionBuilder {
             return ([check], builder.mask)
         }
         return (builder.actions, builder.mask)
+    }
+
+    private static func tracking(of verdict: borrowing Verdict) -> [Action] {
+        guard !verdict.tracking.isEmpty, let family = verdict.headers.first?.key.ipSource.family else { return [] }
+        return verdict.tracking.map { .track($0.step, $0.zone, family) }
     }
 
     /// Adds the copy for a mirror. It is left out if its destination can't be reached.

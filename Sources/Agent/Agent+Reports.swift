@@ -101,7 +101,7 @@ extension Agent {
         return simulator.verdict
     }
 
-    private func ask<Answer: Sendable>(_ message: (Reply<Answer>) -> PacketThread.Message) -> [Answer] {
+    func ask<Answer: Sendable>(_ message: (Reply<Answer>) -> PacketThread.Message) -> [Answer] {
         let threads = control.withLock { $0.threads }
         let replies = threads.map { thread in
             let reply = Reply<Answer>()

@@ -59,6 +59,7 @@ package final class Agent: Sendable {
         var collectors: [Mirror.Target: (specification: PortSpecification, number: PortNumber)] = [:]
         var collectorProblem: String?
         var hasInherited = false
+        var tracking = TrackingControl()
         /// Routers that translate, with the addresses that this host is likely to translate sources to.
         var translatingRouters: [DevicePath: Set<TranslationPorts.Key>] = [:]
         var epoch: Epoch?
@@ -78,6 +79,9 @@ package final class Agent: Sendable {
     package let repairTriggers: [Int32]
     let routeWorker: SerialThread
     let prober: PathProber
+    /// `nil` if the datapath tracks no connections.
+    let collector: ConnectionCollector?
+    let mayTrack = Atomic(false)
     private let announcer: Announcer
     private let logRule: @Sendable (RuleLog) -> Void
     private let forwardQuestion: @Sendable (NameQuestion) -> Void
@@ -116,6 +120,9 @@ package final class Agent: Sendable {
         repairTriggers = datapath.repairTriggers + [boundary.trigger]
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
+        collector = datapath.tracker.map { [state] tracker in
+            ConnectionCollector(tracker, state) { announcer.broadcast(.invalidate($0)) }
+        }
         prober = PathProber(
             wake: { datapath.wake() },
             changed: { [state] news in
@@ -147,6 +154,7 @@ package final class Agent: Sendable {
             }
             control.threads = threads
             announcer.threads.withLock { $0 = threads }
+            try startCollecting(&control)
         }
         followRoutes()
     }
@@ -201,6 +209,8 @@ package final class Agent: Sendable {
 
     /// Ends the packet threads, once the other hosts know that this one stops.
     package func stop() {
+        stopCollecting()
+        state.onMissingConnection(nil)
         state.onRouteNews(nil)
         routeWorker.finish()
         prober.stop()
@@ -233,6 +243,7 @@ package final class Agent: Sendable {
             if difference.hosts.contains(host) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             control.topology = topology
             control.fabric = Fabric(topology, after: control.fabric, difference)
+            tags.formUnion(control.tracking.scope.homes.update(difference))
             tags.formUnion(followUplinks(&control))
             let hasOtherHosts = !control.hasInherited || !difference.hosts.isEmpty
             let hasOtherVitals = hasOtherHosts && surveyHost(&control)
@@ -270,6 +281,7 @@ package final class Agent: Sendable {
         if !addresses.isEmpty { announcer.tellFirst(.announce(addresses)) }
         if !announcements.isEmpty { announce(announcements) }
         // Only now: by the old topology, packets would begin the same connections again.
+        collector?.end(endings, homes: control.withLock { $0.tracking.scope.homes }, now: monotonicNanoseconds())
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }
     }
@@ -409,7 +421,7 @@ package final class Agent: Sendable {
     /// Gives the packet threads a new epoch. Each replies when it forwards by it.
     func publish(_ control: inout Control, changed: Set<Tag>) -> [Reply<Bool>] {
         let changed = changed.union(reconcileMeters(&control)).union(reconcileQueues(&control))
-            .union(reconcileCollectors(&control))
+            .union(reconcileCollectors(&control)).union(reconcileTracking(&control))
         var bound = control.numbers
         for path in control.withdrawn { bound[path] = nil }
         let epoch = Epoch(
@@ -417,7 +429,7 @@ package final class Agent: Sendable {
             avoided: prober.avoided, meters: control.meters.mapValues(\.number), queues: control.queues,
             collectors: control.collectors.mapValues(\.number),
             replication: control.replication, recorder: recorder, machines: machines, peers: control.peers,
-            after: control.epoch)
+            tracking: control.tracking.scope, after: control.epoch)
         control.epoch = epoch
         // The old tables are freed outside the lock.
         _ = published.withLock { exchange(&$0, with: (control.topology, control.fabric, Set(control.problems.keys))) }

@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import Gossip
+import Simulation
 import Topology
 import Wire
 
@@ -28,6 +29,7 @@ package final class Epoch: Sendable {
     package enum Direction: Int, Sendable, CaseIterable { case egress, ingress }
 
     let fabric: Fabric
+    let tracking: TrackingScope
     /// Meters of ports that are bound here, by direction.
     private let meters: [[PortIndex: MeterNumber]]
     /// Queues for traffic to other hosts, of ports here with a guaranteed rate.
@@ -60,8 +62,10 @@ package final class Epoch: Sendable {
         meters: [MeterUse: MeterNumber] = [:], queues: [PortPath: UInt16] = [:],
         collectors: [Mirror.Target: PortNumber] = [:],
         replication: FlowReplication? = nil, recorder: FlowRecorder? = nil, machines: MachineNotes? = nil,
-        peers peersByName: [String: PeerID] = [:], after previous: Epoch? = nil
+        peers peersByName: [String: PeerID] = [:], tracking: TrackingScope = TrackingScope(),
+        after previous: Epoch? = nil
     ) {
+        self.tracking = tracking
         self.fabric = fabric
         self.replication = replication
         self.recorder = recorder
@@ -158,6 +162,7 @@ package final class Epoch: Sendable {
         }
         return best?.tunnel ?? candidates.first
     }
+    func hasOtherPorts(than other: Epoch) -> Bool { bound != other.bound || tracking.zones != other.tracking.zones }
     var hasPeers: Bool { !peersByName.isEmpty }
     var allPeers: [PeerID] { Array(peersByName.values) }
     func peer(of host: HostIndex) -> PeerID? { peers[host] }

@@ -12,6 +12,10 @@ package enum AgentLimits {
     package static let idleEndedNanoseconds: UInt64 = 4_000_000_000
     /// The same for a flow that carried a TCP reset.
     package static let idleResetNanoseconds: UInt64 = 1_000_000_000
+    /// Refused connections a second beyond which a port is taken for flooded.
+    static let refusalsPerSecond = 200
+    /// Flows a second for single connections of a flood. They most likely go to those with the most packets.
+    static let floodFlowsPerSecond = 4
     /// Flows that are removed in one go, before packets get their turn.
     package static let removedAtOnce = 512
     /// Reading flow counters takes at most this fraction of a packet thread's time: one part in so many.
@@ -63,11 +67,13 @@ package enum AgentLimits {
     /// Log lines a second, for each rule.
     package static let logsPerRule = 20
     /// Packets of one thread that wait for another host's state of their connection.
-    package static let heldPerThread = 512
+    package static let heldPerThread = 1024
     /// The same for one port.
-    package static let heldPerPort = 64
+    package static let heldPerPort = 256
     /// Maximum time that such a packet waits.
     package static let heldNanoseconds: UInt64 = 60_000_000
+    /// The same if it would be dropped silently. A busy host may take that long to answer.
+    package static let heldDroppedNanoseconds: UInt64 = 500_000_000
     /// Number of times that a packet may wait within that time: each translation and each filter on its path may need other state.
     package static let heldTimes = 8
     /// Queries for missing state, a second and packet thread.

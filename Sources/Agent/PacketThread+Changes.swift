@@ -51,6 +51,9 @@ extension PacketThread {
                 guard let number = epoch.fabric.port(port).flatMap(epoch.number(of:)) else { continue }
                 for frame in frames { thread.execute([.output(number)], on: OwnedPacket(bytes: frame)) }
             case .announce(let addresses): counters.rateLimited &+= UInt64(addressSchedule.add(addresses, now: now))
+            case .reportUse(let reply):
+                reportUse(thread)
+                reply?.put(true)
             case .rules(let reply):
                 readStatistics(thread)
                 reply.put(
@@ -94,12 +97,19 @@ extension PacketThread {
             errorBudget.removeAll()
             logBudget.removeAll()
             answerBudget.removeAll()
+            refusals.removeAll()
             questionBudget.removeAll()
+        }
+        // Flows that go with their port must first report that their handshake was completed.
+        if !stateful.isEmpty, epoch.hasOtherPorts(than: self.epoch),
+            flows.flows(with: changed).contains(where: { stateful[$0]?.reportedUse == 0 })
+        {
+            reportUse(thread)
         }
         self.epoch = epoch
         flowShares.removeAll(keepingCapacity: true)
         ruleCounts.forgetPlaces()
-        simulator = Simulator(fabric: epoch.fabric, state: state)
+        simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
         noteAdvertisements()
         decideAgain(flows.flows(with: changed), thread)
         if installsStanding { installStanding(thread) }
@@ -161,9 +171,7 @@ extension PacketThread {
 
     /// Simulates from a key alone, without a packet. Used to re-evaluate flows.
     func resimulate(_ key: FlowKey) {
-        var layout = PacketLayout()
-        layout.networkLength = 20
-        let packet = SimulatedPacket(key: key, layout: layout, bytes: RawSpan(), length: 0)
+        let packet = SimulatedPacket(key: key, layout: .withoutFrame, bytes: RawSpan(), length: 0)
         switch epoch.ingress(key.inPort) {
         case .exterior(let port): simulator.simulate(packet, at: port)
         case .tunnel: simulator.simulateArrival(packet, key: UInt32(truncatingIfNeeded: key.tunnelID))
@@ -272,9 +280,13 @@ extension PacketThread {
         send(frame, leaving: port, thread, generation: 1)
     }
 
-    func expire(_ thread: any DatapathThread) {
+    private func reportUse(_ thread: any DatapathThread) {
         readStatistics(thread)
         keepConnections(thread)
+    }
+
+    func expire(_ thread: any DatapathThread) {
+        reportUse(thread)
         idle.removeAll(keepingCapacity: true)
         flows.forEach { record in if isIdle(record) { idle.append(record.id) } }
         removeIdle(thread)
@@ -326,6 +338,7 @@ extension PacketThread {
     }
 
     private func isStale(_ record: FlowRecord) -> Bool {
+        if record.drop != nil, generalRefusal(of: record.sample)?.flow.id == record.id { return false }
         resimulate(record.sample)
         if waitedFor != nil { return false }
         let flow = decision(for: record.sample).flow
@@ -340,5 +353,14 @@ extension PacketThread {
             list.append(FlowReport(record, mask: flows.mask(of: record), epoch: epoch, now: now))
         }
         return list
+    }
+}
+
+extension PacketLayout {
+    /// For a simulation from a key alone.
+    static var withoutFrame: PacketLayout {
+        var layout = PacketLayout()
+        layout.networkLength = 20
+        return layout
     }
 }

@@ -10,8 +10,8 @@ import Wire
 enum Attempt: Equatable {
     /// The packet is that of the current upcall.
     case first
-    /// The packet has waited for state, and may do so again until the same deadline.
-    case again(until: UInt64, times: Int)
+    /// The packet has waited for state, and may do so for the rest of its time.
+    case again(since: UInt64, times: Int)
     /// The packet may not wait for state.
     case last
 }
@@ -20,7 +20,7 @@ enum Attempt: Equatable {
 extension PacketThread {
     /// Decides a packet and carries that out. The order matters, because an answer may come at once, and on any host:
     ///
-    /// 1. Simulate. If the verdict may be wrong without state that another host has, wait for that.
+    /// 1. Simulate. If the verdict may be wrong without state that another host has, read what has arrived, or wait.
     /// 2. Learn, and replicate to the hosts where the answer may arrive.
     /// 3. Wait for a neighbor's MAC, or for state that may let a dropped packet through.
     /// 4. Install the flow.
@@ -32,6 +32,9 @@ extension PacketThread {
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
         simulate(packet, at: port)
+        if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
+            simulate(packet, at: port)
+        }
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
             if holdsForState(packet, at: port, attempt) { return false }
@@ -58,9 +61,14 @@ extension PacketThread {
     ) {
         let decision = decision(for: packet.key)
         let begins = simulator.verdict.beginsConnection
-        if simulator.verdict.isCacheable, !begins, !isOpening(packet.key) { install(decision, thread) }
+        let isOfFlood = isOfFlood(at: port)
+        if simulator.verdict.isCacheable, !begins, !isOfFlood, !isOpening(packet.key) { install(decision, thread) }
         count(simulator.verdict, packet.key, packet.bytes.count, at: port)
-        if simulator.verdict.fragmentSize > 0 {
+        defer { if isOfFlood, let refusal = generalRefusal(of: packet.key) { install(refusal, thread) } }
+        if simulator.verdict.tracking.first?.step == .lookUp {
+            // A lookup may pass the packet up again at once, which overwrites the verdict.
+            execute(decision, on: packet, attempt, thread)
+        } else if simulator.verdict.fragmentSize > 0 {
             sendFragments(of: packet.owned(), decision.packetActions, thread)
             sendGenerated(thread, generation: 0)
         } else if let edit = simulator.verdict.edit {
@@ -121,7 +129,7 @@ extension PacketThread {
                     parked.packet.bytes, leaving: port, isRouted: isRouted, answers: answers, thread, generation: 1)
             case .ingress(let tag):
                 guard let port = epoch.fabric.port(tag) else { continue }
-                decide(kept: parked.packet, at: port, .last, thread)
+                decide(kept: parked.packet, at: port, .again(since: now, times: 0), thread)
             }
         }
     }

@@ -31,6 +31,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case removeIdle(thread: Int)
         /// Flows of an earlier run: keep those that are still right, remove the others.
         case inherit([InheritedFlow])
+        /// Update rows by the counters of their flows now.
+        case reportUse(Reply<Bool>?)
         case report(Reply<[FlowReport]>)
         /// Asks the thread whether an installed flow would be decided differently now.
         case check(FlowID, Reply<Bool>)
@@ -89,6 +91,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var counters = AgentCounters()
     var errorBudget: [PortIndex: RateLimit] = [:]
     var answerBudget: [PortIndex: RateLimit] = [:]
+    var refusals: [PortIndex: RefusalWatch] = [:]
+    /// The last result of ``FlowReplication/receiveWaiting()``.
+    var datagramsSeen: UInt64 = 0
     /// Limits of DNS questions to other servers, by port.
     var questionBudget: [Tag: RateLimit] = [:]
     /// Flows of tracked connections. Their packets keep the connections alive.
@@ -139,7 +144,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.bridgeConnections = bridgeConnections
         self.shares = shares
         self.claims = claims
-        simulator = Simulator(fabric: epoch.fabric, state: state)
+        simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
     }
 
     /// Re-evaluates the flows with these tags on all packet threads of this host.
@@ -181,6 +186,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             SimulatedPacket(
                 key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
                 length: packet.length), key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
+        if simulator.verdict.learned.contains(where: \.isOfConnection) { learnFromVerdict(thread) }
         let decision = decision(for: packet.key)
         // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
         // idle.

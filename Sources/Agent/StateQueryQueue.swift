@@ -15,6 +15,7 @@ struct StateQueryQueue {
         var port: Tag
         /// State that it lacks.
         var missed: [MissedState]
+        var since: UInt64 = 0
         var until: UInt64
         /// Number of times that it has waited. A translation that becomes known may lead to a filter that needs a connection.
         var times = 1
@@ -63,6 +64,7 @@ struct StateQueryQueue {
     /// Takes out the packets that wait for any of these tags.
     mutating func take(_ tags: Set<Tag>) -> [HeldPacket] {
         if !unknown.isEmpty { for tag in tags { unknown[tag] = nil } }
+        guard !held.isEmpty, tags.contains(where: { ofTag[$0] != nil }) else { return [] }
         return remove { packet in packet.missed.contains { tags.contains($0.tag) } }
     }
 
@@ -85,6 +87,13 @@ struct StateQueryQueue {
 }
 
 extension PacketThread {
+    /// Merges the rows that wait in the socket, and returns whether any came since the last call. Rows leave ahead of their
+    /// packet, so an answer's row is usually there. But on a busy host, the thread that reads them may not have run yet.
+    func receivesRows() -> Bool {
+        guard epoch.hasPeers, let count = epoch.replication?.receiveWaiting() else { return false }
+        return exchange(&datagramsSeen, with: count) != count
+    }
+
     /// Whether the last simulated packet would begin a translation in the middle of a TCP connection. Another host may know the connection,
     /// with another port.
     func picksUp(_ key: FlowKey) -> Bool {
@@ -128,7 +137,8 @@ extension PacketThread {
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
             return false
         }
-        return stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now) && wantBudget.take(now: now)
+        return stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
+            && (stateQueryQueue.isAsked(simulator.verdict.missed) || wantBudget.take(now: now))
     }
 
     /// Holds a packet, and queries the other hosts for the state that it lacks. Returns false if it may not wait.
@@ -145,10 +155,12 @@ extension PacketThread {
             case .fragment: break
             }
         }
-        var held = StateQueryQueue.HeldPacket(
-            packet: packet.owned(), port: port, missed: missed, until: now &+ AgentLimits.heldNanoseconds)
-        if case .again(let until, let times) = attempt { (held.until, held.times) = (until, times + 1) }
-        if attempt == .first { counters.held &+= 1 }
+        let (since, times) = if case .again(let since, let times) = attempt { (since, times) } else { (now, 0) }
+        let isLost = simulator.verdict.outputs.isEmpty && simulator.verdict.packets.isEmpty && !keys.isEmpty
+        let longest = isLost ? AgentLimits.heldDroppedNanoseconds : AgentLimits.heldNanoseconds
+        let held = StateQueryQueue.HeldPacket(
+            packet: packet.owned(), port: port, missed: missed, since: since, until: since &+ longest, times: times + 1)
+        if times == 0 { counters.held &+= 1 }
         stateQueryQueue.hold(held)
         if !isAsked, !keys.isEmpty {
             epoch.replication?.want(keys, Set(missed.map(\.tag)), from: epoch.allPeers, now: now)
@@ -163,10 +175,10 @@ extension PacketThread {
         for one in held {
             guard let port = epoch.fabric.port(one.port) else { continue }
             let mayWait = !isOver && one.until > now && one.times < AgentLimits.heldTimes
-            let attempt: Attempt = mayWait ? .again(until: one.until, times: one.times) : .last
+            let attempt: Attempt = mayWait ? .again(since: one.since, times: one.times) : .last
             guard decide(kept: one.packet, at: port, attempt, thread) else { continue }
             if !isOver { counters.released &+= 1 }
-            counters.heldTime.add(now &+ AgentLimits.heldNanoseconds &- one.until)
+            counters.heldTime.add(now &- one.since)
         }
     }
 }

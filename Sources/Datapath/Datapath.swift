@@ -18,6 +18,9 @@ public protocol Datapath: AnyObject, Sendable {
     /// Whether a flow that one packet thread installs matches packets of all threads: true for the kernel.
     var sharesFlows: Bool { get }
 
+    /// The table of ``Action/track(_:_:_:)``; `nil` if the kernel can't track.
+    var tracker: (any ConnectionTracker)? { get }
+
     /// Adds a port and starts to read from it.
     ///
     /// - Throws: ``SystemError``, for example if the interface doesn't exist.

@@ -4,9 +4,16 @@ import Topology
 extension Fabric {
     /// The port with a tunnel key, if it is bound to an interface on any host.
     package func boundPort(ofKey key: UInt32) -> PortIndex? {
-        guard let port = port(ofKey: key) else { return nil }
+        guard let port = port(ofKey: key) ?? port(ofTrackedKey: key) else { return nil }
         let attachment = ports[Int(port.value)].attachment
         return attachment == .local || attachment == .remote ? port : nil
+    }
+
+    /// The port whose key this is with ``TunnelKeys/tracked`` added, unless it is a key of its own.
+    package func port(ofTrackedKey key: UInt32) -> PortIndex? {
+        guard key & TunnelKeys.tracked != 0, port(ofKey: key) == nil, tables.bridgeOfKey.first(UInt64(key)) == nil
+        else { return nil }
+        return port(ofKey: key & ~TunnelKeys.tracked)
     }
 
     /// Stands for all tagged VLANs in ``arrivals``.

@@ -99,7 +99,12 @@ package final class StateTable: FlowStateView {
     }
 
     package func connection(_ tuple: ConnectionTuple, zone: Tag, flags: UInt16) -> ConnectionMatch? {
-        connections.state.withLock { $0.table.find(tuple, zone: zone, flags: flags, now: $0.now) }
+        func find() -> ConnectionMatch? {
+            connections.state.withLock { $0.table.find(tuple, zone: zone, flags: flags, now: $0.now) }
+        }
+        if let match = find() { return match }
+        let isSYN = flags & (TCPFlags.syn | TCPFlags.ack) == TCPFlags.syn
+        return !isSYN && connections.fetch(tuple, zone) ? find() : nil
     }
 
     /// Phase and times of a connection.

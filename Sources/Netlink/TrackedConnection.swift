@@ -13,24 +13,39 @@ package struct TrackedConnection: Sendable {
         package var sourcePort: UInt16 = 0
         package var destinationPort: UInt16 = 0
         package var zone: UInt16 = 0
+
+        package var whole: ConnectionTuple? {
+            guard let source, let destination else { return nil }
+            return ConnectionTuple(
+                source: source, destination: destination, sourcePort: sourcePort, destinationPort: destinationPort,
+                ipProtocol: ipProtocol)
+        }
     }
 
     package var original = Tuple()
     package var reply = Tuple()
     package var mark: UInt32 = 0
+    /// The zone, if both directions have the same.
+    package var zone: UInt16 = 0
+    /// `enum tcp_conntrack`; 0 for other protocols.
+    package var tcpState: UInt8 = 0
+    package var secondsLeft: UInt32 = 0
 
-    private static let get: UInt16 = 1 << 8 | 1
-    private static let delete: UInt16 = 1 << 8 | 2
-    private static let nested: UInt16 = 0x8000
+    static let get: UInt16 = 1 << 8 | 1
+    static let delete: UInt16 = 1 << 8 | 2
+    static let nested: UInt16 = 0x8000
     private static let headerBytes = 4
 
     /// `CTA_*`.
-    private enum Attribute: UInt16 {
+    enum Attribute: UInt16 {
         case original = 1
         case reply = 2
+        case protocolInfo = 4
+        case timeout = 7
         case mark = 8
         case id = 12
         case zone = 18
+        case markMask = 21
     }
 
     package init() {}
@@ -65,10 +80,22 @@ package struct TrackedConnection: Sendable {
             case .original: original = Tuple(value)
             case .reply: reply = Tuple(value)
             case .mark: mark = UInt32(bigEndian: value.number() ?? 0)
+            case .zone: zone = UInt16(bigEndian: value.number() ?? 0)
+            case .timeout: secondsLeft = UInt32(bigEndian: value.number() ?? 0)
+            case .protocolInfo: tcpState = Self.tcpState(in: value)
             default: break
             }
         }
         if original.source == nil { return nil }
+    }
+
+    private static func tcpState(in info: UnsafeRawBufferPointer) -> UInt8 {
+        var state: UInt8 = 0
+        NetlinkReader.forEachAttribute(info) { kind, inner in
+            // CTA_PROTOINFO_TCP with CTA_PROTOINFO_TCP_STATE.
+            NetlinkReader.forEachAttribute(inner) { if (kind, $0) == (1, 1) { state = $1.number() ?? 0 } }
+        }
+        return state
     }
 
     private static func deletion(of entry: NetlinkReader) -> NetlinkMessage {
@@ -83,7 +110,7 @@ package struct TrackedConnection: Sendable {
         return request
     }
 
-    private static func message(_ type: UInt16, family: UInt8) -> NetlinkMessage {
+    static func message(_ type: UInt16, family: UInt8) -> NetlinkMessage {
         var message = NetlinkMessage(type: type)
         message.append((family, UInt8(0), UInt16(0)))
         return message

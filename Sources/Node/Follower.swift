@@ -42,6 +42,7 @@ final class Follower: NodeService {
 
     /// Applies the first topology, on the caller's thread.
     func start() {
+        followFormat()
         let topology = identityFile.topology(of: replica.state)
         agent.apply(topology.withOutside(on: agent.host), beforePorts: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
@@ -52,6 +53,7 @@ final class Follower: NodeService {
         switch event {
         case .topologyChanged: break
         case .standingIn(let lost): standingIn.withLock { $0 = lost }
+        case .clusterChanged: return thread.add { [self] in followFormat() }
         default: return
         }
         updates.request { [self] in
@@ -71,6 +73,10 @@ final class Follower: NodeService {
             for waiter in ready { waiter.continuation.resume(returning: true) }
             if !hasLingering { endLingering() }
         }
+    }
+
+    private func followFormat() {
+        if replica.withState({ $0.format }) >= TunnelKeys.trackingFormat { agent.allowTracking() }
     }
 
     /// Has the agent release the interfaces of ports that moved to other hosts, now or when they are due.

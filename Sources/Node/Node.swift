@@ -154,6 +154,7 @@ package final class Node: Sendable {
         await context.replica.retire()
         for task in tasks { await task.value }
         await context.replica.close()
+        context.agent.stopCollecting()
         for service in services.reversed() { service.stop() }
         context.agent.stop()
         context.underlay?.close()

@@ -15,7 +15,10 @@ extension Simulator {
         verdict.mask.include(.inPort)
         verdict.mask.include(.tunnelID)
         if let index = fabric.tables.portOfKey.first(UInt64(tunnelKey & ~TunnelKeys.sentOn)) {
-            arrive(at: index, wasSentOn: tunnelKey & TunnelKeys.sentOn != 0)
+            arrive(at: index, key: tunnelKey)
+        } else if let port = fabric.port(ofTrackedKey: tunnelKey & ~TunnelKeys.sentOn) {
+            arrive(at: port.value, key: tunnelKey)
+            if verdict.outputs.first?.destination == .local(port) { trackArrival(at: portRecords[Int(port.value)]) }
         } else if let index = fabric.tables.bridgeOfKey.first(UInt64(tunnelKey)) {
             arriveFlooded(on: index, packet)
         } else {
@@ -24,7 +27,8 @@ extension Simulator {
         finish()
     }
 
-    private mutating func arrive(at index: Int32, wasSentOn: Bool) {
+    private mutating func arrive(at index: Int32, key tunnelKey: UInt32) {
+        let wasSentOn = tunnelKey & TunnelKeys.sentOn != 0
         let port = portRecords[Int(index)]
         depend(on: port.tag)
         if isTracing { note("in", Int(index), "by tunnel with key \(hexKey(port.tunnelKey))") }
@@ -34,7 +38,7 @@ extension Simulator {
             depend(on: host.tag)
             guard host.isReachable else { return drop(.noTunnel, at: index) }
             if isTracing { note("out", Int(index), "on to host \(fabric.hostNames[Int(port.host)])") }
-            return emit(.remote(HostIndex(port.host), key: port.tunnelKey | TunnelKeys.sentOn))
+            return emit(.remote(HostIndex(port.host), key: tunnelKey | TunnelKeys.sentOn))
         }
         guard port.attachment == .local else { return drop(.notHere, at: index) }
         // A host without a tunnel to the active port sends here. Its frames would draw traffic to a port that accepts none.

@@ -56,6 +56,7 @@ extension Simulator {
             verdict.connections.append(ConnectionUse(zone: zone, tuple: tuple, isNew: false, isReturn: true))
             return index
         }
+        verdict.lacksNextHop = !isOpening
         return nil
     }
 

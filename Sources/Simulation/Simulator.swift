@@ -57,6 +57,7 @@ package struct Simulator: ~Copyable {
     let bridgeRecords: RecordTable<BridgeRecord>
     let routerRecords: RecordTable<RouterRecord>
     let state: any FlowStateView
+    let scope: TrackingScope
 
     // State of the current packet. `key` is its header with all changes so far.
     var original = FlowKey()
@@ -117,8 +118,13 @@ package struct Simulator: ~Copyable {
     var isFromBridge = false
     /// Whether several copies of the packet are being sent. None of them may then cause an ICMP error.
     var isFlooding = false
+    /// See `Simulator+Tracking.swift`.
+    var assumed: AssumedState?
+    /// Whether the chain that is being evaluated is of a machine's security groups.
+    var isInGroups = false
 
-    package init(fabric: Fabric, state: any FlowStateView) {
+    package init(fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope()) {
+        self.scope = scope
         self.fabric = fabric
         (portRecords, bridgeRecords, routerRecords) = (fabric.portRecords, fabric.bridgeRecords, fabric.routerRecords)
         self.state = state
@@ -143,6 +149,14 @@ package struct Simulator: ~Copyable {
 
     /// Simulates a packet that came in at an exterior port of this host.
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
+        if packet.key.ipProtocol == IPProtocol.tcp, !scope.zones.isEmpty, simulateTracked(packet, at: port) { return }
+        walk(packet, at: port)
+        if packet.key.foundZone != nil { verdict.mask.include(.recirculationID) }
+        if scope.isAllowed, !verdict.connections.isEmpty { showToTables(from: port) }
+    }
+
+    @inline(__always)
+    mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         begin(packet)
         ingressPort = port.value
         senderSide = portRecords[Int(port.value)].side

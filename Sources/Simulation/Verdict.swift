@@ -31,6 +31,10 @@ package struct Verdict: Sendable {
     package internal(set) var connections: [ConnectionUse] = []
     /// Translated connections that the packet belongs to. New ones begin with this packet, and there are none if it is dropped.
     package internal(set) var translations: [TranslationUse] = []
+    /// Steps in the datapath's table of connections, ahead of the outputs.
+    package internal(set) var tracking: [Tracking] = []
+    /// Whether a hash chose among equal next hops, because no row named one.
+    package internal(set) var lacksNextHop = false
     /// State that this host lacks and another host may have. If nothing else lets the packet through, it may wait for that state.
     package internal(set) var missed: [MissedState] = []
     /// Changes to the packet's payload, to be made first. No flow can make them.
@@ -127,6 +131,8 @@ package struct Verdict: Sendable {
         learned.clear()
         connections.clear()
         translations.clear()
+        tracking.clear()
+        lacksNextHop = false
         missed.clear()
         edit = nil
         if case .some = question { question = nil }

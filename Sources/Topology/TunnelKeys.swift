@@ -14,6 +14,15 @@ package enum TunnelKeys {
     /// disagree about the port's location.
     package static let sentOn: UInt32 = 0x80_0000
 
+    /// Set in a port's key for segments of connections that the datapaths track. Clusters of ``trackingFormat`` hand out no
+    /// keys with this bit. Those that they handed out before keep their meaning.
+    package static let tracked: UInt32 = 0x40_0000
+    /// The first format of commands whose nodes all know ``tracked``.
+    package static let trackingFormat: UInt8 = 7
+
+    /// The last key that a cluster hands out.
+    package static func last(inFormat format: UInt8) -> UInt32 { format < trackingFormat ? last : last - tracked }
+
     /// The key of tunnel liveness probes.
     package static let probe: UInt32 = 0x00_0001
 

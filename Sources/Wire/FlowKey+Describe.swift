@@ -27,6 +27,7 @@ extension FlowMask {
         add(isICMP ? "icmp.type" : "port.src", .sourcePort, String(key.sourcePort))
         add(isICMP ? "icmp.code" : "port.dst", .destinationPort, String(key.destinationPort))
         add("tcp.flags", .tcpFlags, "0x" + String(key.tcpFlags, radix: 16))
+        if let zone = key.foundZone { add("connection", .recirculationID, zone == 0 ? "unknown" : "tracked") }
         return out
     }
 

@@ -98,7 +98,7 @@ extension FlowKey {
         @inline(__always) get { get(0, 0) }
         @inline(__always) set { set(0, 0, 32, UInt64(newValue)) }
     }
-    /// Recirculation id: 0 on the first pass.
+    /// Recirculation id: 0 on the first pass. See ``foundZone``.
     @inlinable public var recirculationID: UInt32 {
         @inline(__always) get { get(0, 32) }
         @inline(__always) set { set(0, 32, 32, UInt64(newValue)) }

@@ -49,15 +49,16 @@ def ask(address):
 
 command, address = sys.argv[1:]
 if command == "serve":          # It begins with a long datagram that nobody asked for.
-    end, listener = socket.socket(type=socket.SOCK_DGRAM), socket.create_server(("", 7))
+    end, listener = socket.socket(type=socket.SOCK_DGRAM), socket.create_server(("", 7), backlog=4096)
     end.bind(("", 7))
     end.sendto(bytes(4000), (address, 7))
     print("ready", flush=True)
     while True: end.sendto(bytes(4000), end.recvfrom(1)[1])
 elif command == "long": assert all(ask(address) == 4000 for _ in range(5))
 elif command == "refused": assert all(ask(address) == "refused" for _ in range(40))
-elif command == "connect":
-    for _ in range(8): socket.create_connection((address, 7), 10, ("198.51.100.1", 0))
+elif command in ("left", "right"):
+    first = 10000 if command == "left" else 20000
+    for port in range(first, first + 300): socket.create_connection((address, 7), 10, ("198.51.100.1", port))
 PY
 up
 talk() { at "$1" python3 "$work/talk.py" "${@:2}"; }
@@ -93,9 +94,13 @@ quietly talk t/a/guarded long 10.0.1.11 || fail "long answers are lost after a l
 at t/a/mute sysctl -qw net.ipv4.icmp_ratemask=0
 quietly talk t/a/vm refused 10.0.1.13 || fail "an error about a question is dropped"
 
-# Both next hops have the client's address, so an answer by the wrong one is reset. A SYN is repeated if its answer outran the news.
+# Both next hops have the client's address, so an answer by the wrong one is reset.
 for hop in left right; do at t/b/$hop ip addr add 198.51.100.1/32 dev lo; done
-for hop in left right; do quietly talk t/b/$hop connect 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
+loads=()
+for _ in 1 2; do timeout 60 sha256sum /dev/zero & loads+=($!); done
+for hop in left right; do quietly talk t/b/$hop $hop 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
+kill "${loads[@]}"
+for hop in left right; do prints 'TcpOutRsts  *0 ' at t/b/$hop nstat -saz TcpOutRsts || fail "under load, answers stray to the $hop next hop"; done
 
 wait $replaced || { cp "$work/replaced" "$work/out"; fail_timed "a replaced gateway isn't found within 30 s"; }
 says "$work/dead" Unreachable || fail "a dead neighbor isn't given up"

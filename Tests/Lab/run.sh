@@ -75,6 +75,7 @@ quiet_labs() {
     quiet script "machines that ask for IPv6 addresses" dhcp6.sh
     quiet script "a DHCP server behind a relay" relay.sh
     quiet script "connections as the world sends them" connections.sh
+    quiet script "connections that the datapath tracks" tracking.sh
     quiet script "frames that machines make up" frames.sh
     quiet script "next hops as the world has them" nexthops.sh
     [ -z "$depth" ] || quiet script "a public server under forged connections" forged.sh
@@ -127,6 +128,7 @@ loud_labs() {
     script "limits of what machines send and get" qos.sh
     script "a virtual address under load" balance.sh
     script "nodes that die with 100,000 connections, and one after another" restarts.sh
+    [ -z "$depth" ] || script "a million connections on busy hosts" tracking.sh COUNT=200000 LOAD=2
 }
 
 if [ "$part" != alone ]; then

@@ -14,6 +14,7 @@ struct Simulator: AsyncParsableCommand {
     @Flag(help: "Lives of clusters that carry connections, instead of those that agree on what is drawn.") var flows =
         false
     @Flag(help: "Lives of hosts that exchange the keys of their tunnels.") var keys = false
+    @Flag(help: "Lives of machines whose connections the datapaths track.") var tracking = false
     @Flag(help: "What a cluster of very many hosts costs, by --hosts, --rate, --seconds, --loss and --connections.")
     var scale = false
     @Option(help: "With --scale: new connections a second, of all hosts.") var rate = 10_000.0
@@ -49,6 +50,10 @@ struct Simulator: AsyncParsableCommand {
     private func live(_ seed: UInt64, _ faults: [String], say: @escaping @Sendable (String) -> Void = { _ in })
         -> Outcome
     {
+        if tracking {
+            let world = TrackingWorld(seed: seed, bug: faults.first.flatMap(TrackingWorld.Bug.init), say: say)
+            return (world.live(), world.counts)
+        }
         if keys {
             let world = KeyWorld(seed: seed, mutation: faults.first.flatMap(KeyExchange.Mutation.init), say: say)
             return (world.live(), world.counts)
@@ -77,6 +82,7 @@ struct Simulator: AsyncParsableCommand {
         }
         var known = flows ? FlowWorld.Bug.allCases.map(\.rawValue) : Fault.allCases.map(\.rawValue)
         if keys { known = KeyExchange.Mutation.allCases.map(\.rawValue) }
+        if tracking { known = TrackingWorld.Bug.allCases.map(\.rawValue) }
         for name in fault where !known.contains(name) { throw ValidationError("no such bug: \(name)") }
         if watch != nil, watched == nil || replay == nil || !flows {
             throw ValidationError("--watch CLIENT:PORT tells of one life: give --flows and --replay, too")
@@ -109,7 +115,8 @@ struct Simulator: AsyncParsableCommand {
         }
         let found = await lives(fault, tellsCounts: true)
         for failure in found.prefix(5) {
-            let mode = (keys ? " --keys" : flows ? " --flows" : "") + (hosts.map { " --hosts \($0)" } ?? "")
+            let kind = tracking ? " --tracking" : keys ? " --keys" : flows ? " --flows" : ""
+            let mode = kind + (hosts.map { " --hosts \($0)" } ?? "")
             print(
                 "seed \(failure.seed): \(failure.violation)\n    .build/release/selvage-sim\(mode) --replay \(failure.seed)"
             )

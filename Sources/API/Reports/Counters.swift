@@ -12,10 +12,12 @@ package struct PacketCounts: Counts {
     private let datapath: DatapathStatistics?
     private let state: StateTable
     private let strangers: UInt64?
+    private let trackedPorts: Int
 
     package init(_ agent: Agent, _ datapath: DatapathStatistics?) {
         (threads, self.datapath, state) = (agent.counters(), datapath, agent.state)
         strangers = datapath.map(agent.strangers)
+        trackedPorts = agent.trackedPorts
     }
 
     private static let packets = Metric.by(
@@ -106,6 +108,9 @@ package struct PacketCounts: Counts {
         Counter(
             "connections", { UInt64($0.state.connectionCount.count) }, stored("connection"),
             help: "Tracked connections on this host."),
+        Counter(
+            "ports tracked in the datapath", { UInt64($0.trackedPorts) },
+            Metric("selvage_datapath_tracked_ports", "Ports whose TCP connections the datapath may track.")),
         Counter(
             "connections refused, full", { $0.state.connectionCount.refused }, refused("connection"),
             help: "Connections not tracked because the table was full or the tenant's share was used up."),
@@ -222,7 +227,8 @@ package struct ReplicationCounts: Counts {
 extension PacketCounts {
     /// Whether a pair of name and value counts packets or requests that this host couldn't handle.
     package static func isTrouble(_ row: [String]) -> Bool {
-        row[1] != "0"
+        // Scanners and doctor's probes are refused by design.
+        row[1] != "0" && row[0] != "encrypted packets refused"
             && ["lost", "overflows", "refus", "full", "limited", "not found", "too many"].contains {
                 row[0].contains($0)
             }

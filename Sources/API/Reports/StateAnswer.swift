@@ -119,6 +119,7 @@ extension StateAnswer {
         for path in topology.bridges.keys { zones[.bridge(path)] = path.description }
         for path in topology.routers.keys { zones[.router(path)] = path.description }
         let now = monotonicNanoseconds()
+        agent.collectConnections()
         let records = agent.state.connections(limit: Self.mostRows) { [zones] record in
             guard let text else { return true }
             return "\(zones[record.zone] ?? "") \(record.tuple)".contains(text)

@@ -10,7 +10,9 @@ enum ActionCodec {
         static let pushVLAN: UInt16 = 4
         static let popVLAN: UInt16 = 5
         static let sample: UInt16 = 6
+        static let recirculate: UInt16 = 7
         static let setMasked: UInt16 = 11
+        static let track: UInt16 = 12
         static let meter: UInt16 = 19
         static let clone: UInt16 = 20
         static let checkLength: UInt16 = 21
@@ -29,6 +31,7 @@ enum ActionCodec {
                 out.attribute(2, cookie)
                 out.endNest(nest)
             case .setTunnel(let header): encode(header, into: &out)
+            case .track(let step, let zone, let family): encode(step, zone, family, into: &out)
             case .setEthernet(let source, let sourceMask, let destination, let destinationMask):
                 setMasked(OVS.Key.ethernet, into: &out) { out in
                     put48(source.bits & sourceMask, destination.bits & destinationMask, &out)
@@ -117,6 +120,21 @@ enum ActionCodec {
         out.attribute(OVS.Tunnel.ttl, header.ttl)
         out.endNest(tunnel)
         out.endNest(set)
+    }
+
+    private static func encode(
+        _ step: TrackingStep, _ zone: TrackingZone, _ family: AddressFamily, into out: inout MessageBuffer
+    ) {
+        let nest = out.beginNest(Number.track)
+        if zone.slot != 0 { out.attribute(2, zone.slot) }  // OVS_CT_ATTR_ZONE
+        if step == .begin {
+            out.flag(1)  // COMMIT
+            out.attribute(3, (KernelTracker.mark(of: zone.id), UInt32.max))  // MARK
+            out.attribute(8, UInt32(0))  // EVENTMASK: listeners on the host hear nothing of tenants
+            KernelTracker.policy(family).utf8CString.withUnsafeBytes { out.attribute(9, bytes: $0) }  // TIMEOUT
+        }
+        out.endNest(nest)
+        if step == .lookUp { out.attribute(Number.recirculate, OVS.secondPass) }
     }
 
     private static func setMasked(_ key: UInt16, into out: inout MessageBuffer, _ body: (inout MessageBuffer) -> Void) {

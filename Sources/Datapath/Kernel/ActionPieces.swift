@@ -36,7 +36,7 @@ extension [Action] {
             case .setEthernet, .setIPv4, .setIPv6, .setPorts, .pushVLAN, .popVLAN: changes.append(action)
             // Tunnel headers and lengths apply to the next output: don't split the list between them.
             case .setTunnel, .truncate: continue
-            case .output, .userspace, .metered, .sampled, .checkLength: break
+            case .output, .userspace, .metered, .sampled, .checkLength, .track: break
             }
             if piece.count >= most {
                 pieces.append(piece)

@@ -19,6 +19,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     package var sharesFlows: Bool { true }
     /// Whether upcalls are distributed by CPU; otherwise by port.
     package let dispatchesByCPU: Bool
+    package let tracker: (any ConnectionTracker)?
 
     let name: String
     let control: KernelControl
@@ -63,6 +64,9 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         self.name = name
         control = try KernelControl()
         monitor = try? DatapathMonitor()
+        tracker = DroppedErrors.attempt("connections are slow without nf_conntrack_netlink and nfnetlink_cttimeout") {
+            try KernelTracker()
+        }
         // A CPU's upcalls go to one socket, so that packets of a flow keep their order.
         workers = try (0..<min(KernelDatapath.cpus, 8)).map { _ in try KernelWorker() }
         dispatchesByCPU = try KernelDatapath.open(name, control, workers)
@@ -126,6 +130,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
             do {
                 try control.remove(name)
                 hasRemains = true
+                KernelTracker.removePolicies()
             } catch let error as SystemError where error.code == ENODEV {
                 // The interface belongs to no datapath.
             }

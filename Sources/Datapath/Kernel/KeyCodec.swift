@@ -5,6 +5,8 @@ import Wire
 
 /// Numbers of linux/openvswitch.h that the engine uses.
 enum OVS {
+    /// The recirculation id of packets whose connection was looked up.
+    static let secondPass: UInt32 = 1
     /// Commands for flows, `OVS_FLOW_CMD_*`.
     enum FlowCommand: UInt8 {
         case new = 1
@@ -32,6 +34,7 @@ enum OVS {
         static let tcpFlags: UInt16 = 18
         static let recirculation: UInt16 = 20
         static let mpls: UInt16 = 21
+        static let connectionMark: UInt16 = 24
         static let nsh: UInt16 = 28
     }
     /// EtherTypes whose headers only the kernel parses.
@@ -72,7 +75,11 @@ enum KeyCodec {
         let portGoesInside = isMask && shape.hasVLAN && fields.etherType == 0
         if !portGoesInside { out.attribute(OVS.Key.inPort, fields.inPort) }
         if isTunnel || shape.hasTunnel { encodeTunnel(fields, isMask: isMask, into: &out) }
-        if fields.recirculationID != 0 { out.attribute(OVS.Key.recirculation, fields.recirculationID) }
+        // Also if it is 0: a mask may have no attribute that its key lacks.
+        out.attribute(OVS.Key.recirculation, fields.recirculationID == 0 ? 0 : isMask ? .max : OVS.secondPass)
+        if let zone = shape.foundZone {
+            out.attribute(OVS.Key.connectionMark, isMask ? .max : KernelTracker.mark(of: zone))
+        }
         encodeEthernet(fields, into: &out)
         if shape.hasVLAN {
             // Tag protocol and tag come first, the rest is nested.
@@ -220,12 +227,14 @@ enum KeyCodec {
     private static func decode(_ bytes: UnsafeRawBufferPointer, depth: Int, into key: inout FlowKey) {
         var type = EtherType.llc
         var tag: UInt16?
+        var (pass, connectionMark): (UInt32, UInt32) = (0, 0)
         var inner: UnsafeRawBufferPointer?
         NetlinkReader.forEachAttribute(bytes) { attribute, value in
             switch attribute {
             case OVS.Key.inPort: key.inPort = value.number() ?? 0
             case OVS.Key.mark: key.mark = value.number() ?? 0
-            case OVS.Key.recirculation: key.recirculationID = value.number() ?? 0
+            case OVS.Key.recirculation: pass = value.number() ?? 0
+            case OVS.Key.connectionMark: connectionMark = value.number() ?? 0
             case OVS.Key.tunnel: decodeTunnel(value, into: &key)
             case OVS.Key.ethernet where value.count >= 12:
                 key.etherSource = MACAddress(bits: load48(value, 0))
@@ -236,6 +245,7 @@ enum KeyCodec {
             default: break
             }
         }
+        if pass != 0 { key.foundZone = KernelTracker.zone(of: connectionMark) }
         if let tag, let inner, depth < 2 {
             if depth == 0 {
                 key.vlanTCI = tag

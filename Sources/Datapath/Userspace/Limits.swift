@@ -21,6 +21,8 @@ enum UserspaceLimits {
     static let slots = 256
     /// Ports of a datapath. Port numbers are lower than this.
     static let ports = 4096
+    /// Tracked connections.
+    static let connections = 1 << 20
     /// Rounds over ports that had frames before all descriptors are polled again.
     static let roundsBetweenPolls = 4
     /// Upcalls caused by actions on one packet, nested. This ends action lists that pass the packet up again and again.

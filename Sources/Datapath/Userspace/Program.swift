@@ -21,6 +21,8 @@ struct Program {
         case jumpUnlessMetered
         /// Continues at instruction `a` unless a random number is at most `b`.
         case jumpUnlessSampled
+        /// Step `a` in the zone with the id `port` and the slot `b`.
+        case track
         case end
     }
 
@@ -97,6 +99,8 @@ struct Program {
                 list.append(Instruction(code: .setPorts, a: UInt64(ipProtocol), fields: pair(value, mask)))
             case .pushVLAN(let tpid, let tci):
                 list.append(Instruction(code: .pushVLAN, a: UInt64(tpid), b: UInt64(tci & 0xefff)))
+            case .track(let step, let zone, _):
+                list.append(Instruction(code: .track, port: zone.id, a: UInt64(step.rawValue), b: UInt64(zone.slot)))
             case .popVLAN: list.append(Instruction(code: .popVLAN))
             case .truncate(let length): list.append(Instruction(code: .truncate, a: UInt64(max(14, length))))
             case .metered(let meter, let nested):

@@ -15,6 +15,8 @@ package final class UserspaceDatapath: Datapath {
 
     package var sharesFlows: Bool { false }
 
+    package let tracker: (any ConnectionTracker)?
+
     struct Port {
         var specification: PortSpecification
         var descriptors: [Descriptor]
@@ -47,7 +49,9 @@ package final class UserspaceDatapath: Datapath {
     package init(threads: Int, joinsSegments: Bool = true, standIn: StandIn? = nil) throws {
         precondition(threads > 0, "a datapath needs a packet thread")
         (self.joinsSegments, self.standIn) = (joinsSegments, standIn)
-        workers = try (0..<threads).map { _ in try Worker() }
+        let connections = UserspaceTracker()
+        tracker = connections
+        workers = try (0..<threads).map { _ in try Worker(connections) }
         closing = try SerialThread("sel-close")
     }
 

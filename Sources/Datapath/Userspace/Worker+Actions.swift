@@ -29,6 +29,7 @@ extension Worker {
                 length = .max
             case .truncate: length = Int(instruction.a)
             case .userspace: upcall(&frame, cookie: instruction.a)
+            case .track: guard track(instruction, &frame) else { return }
             case .setTunnel:
                 tunnel = Tunnel(
                     id: instruction.port, source: UInt32(truncatingIfNeeded: instruction.d >> 32),
@@ -51,6 +52,20 @@ extension Worker {
                 rewrite(instruction, &frame)
             }
         }
+    }
+
+    /// Returns whether the next actions run.
+    @inline(never)
+    private func track(_ instruction: Program.Instruction, _ frame: inout FrameInHand) -> Bool {
+        let zone = TrackingZone(id: instruction.port, slot: UInt16(truncatingIfNeeded: instruction.b))
+        let step = TrackingStep(rawValue: UInt8(truncatingIfNeeded: instruction.a))
+        if step == .begin { return tracker.begin(frame.key.tuple, in: zone, now: now) }
+        let isFound = tracker.follow(frame.key.tuple, flags: frame.key.tcpFlags, in: zone, now: now)
+        if step == .follow { return true }
+        guard frame.key.foundZone == nil else { return false }
+        frame.key.foundZone = isFound ? zone.id : 0
+        process(&frame)
+        return false
     }
 
     private func rewrite(_ instruction: Program.Instruction, _ frame: inout FrameInHand) {

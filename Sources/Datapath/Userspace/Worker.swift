@@ -67,6 +67,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     let takesPriority = UserspaceDatapath.takesPriority
     let epoll: Descriptor
     let table = FlowTable()
+    let tracker: UserspaceTracker
     let ports: UnsafeMutablePointer<WorkerPort>
     /// Indexed by meter number. All workers have the same ones.
     var meters: [MeterBucket?] = []
@@ -87,7 +88,8 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     /// A longer wait for packets counts as sleep.
     private static let sleepNanoseconds: UInt64 = 5000
 
-    init() throws(SystemError) {
+    init(_ tracker: UserspaceTracker) throws(SystemError) {
+        self.tracker = tracker
         epoll = Descriptor(try SystemError.check(cl_epoll_create(), "create an epoll descriptor"))
         wakeup = Descriptor(try SystemError.check(cl_eventfd(), "create an event descriptor"))
         ports = .allocate(capacity: UserspaceLimits.ports)
@@ -261,7 +263,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     }
 
     @inline(__always)
-    private func process(_ frame: inout FrameInHand) {
+    func process(_ frame: inout FrameInHand) {
         if let flow = table.lookup(frame.key, hash: frame.key.fold) {
             hits &+= 1
             flow.pointee.packets &+= 1

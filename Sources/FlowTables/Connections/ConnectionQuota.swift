@@ -130,6 +130,14 @@ struct ConnectionQuota: Sendable {
         if entries[Int(place)].count == 0 { forget(place) }
     }
 
+    /// Whether a port or its tenant has used half of its limit.
+    func isCrowded(_ owner: ConnectionOwner) -> Bool {
+        let bounds = bounds[owner.tenant] ?? standard
+        let ofPort = index[owner].map { entries[Int($0)].count } ?? 0
+        let ofTenant = placeOfTenant[owner.tenant].map { tenants[Int($0)].count } ?? 0
+        return ofPort >= bounds.perPort / 2 || ofTenant >= bounds.perTenant / 2
+    }
+
     var counts: [Tag: Int] {
         Dictionary(tenants.filter { $0.count > 0 }.map { ($0.tag, $0.count) }, uniquingKeysWith: +)
     }

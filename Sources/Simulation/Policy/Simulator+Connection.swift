@@ -7,6 +7,10 @@ import Wire
 /// Connection tracking. A connection is looked up only if a rule reads its state. The flow then matches this connection alone.
 extension Simulator {
     mutating func connectionClass(_ place: FilterContext) -> ConnectionClass {
+        if let kind = assumed?.kind {
+            if isInGroups { assumed?.isReadByGroups = true } else { assumed?.isReadByChains = true }
+            return kind
+        }
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
         verdict.mask.include(.ipProtocol)

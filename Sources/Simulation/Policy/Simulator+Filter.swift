@@ -40,6 +40,15 @@ extension Simulator {
         }
     }
 
+    /// The same for the chain of a port's security groups.
+    mutating func passes(
+        groups chain: Int32, _ place: FilterContext, at port: Int32, _ packet: borrowing SimulatedPacket
+    ) -> Bool {
+        isInGroups = portRecords[Int(port)].attachment != .peer
+        defer { isInGroups = false }
+        return passes(chain, place, at: port, packet)
+    }
+
     /// Whether any entry of a list matches. The list has only conditions, and no actions.
     mutating func anyHolds(_ chain: ChainView, _ place: FilterContext) -> Bool {
         guard chain.words > 0 else { return false }

@@ -298,11 +298,12 @@ extension ClusterState {
     }
 
     private mutating func takeTunnelKey() -> UInt32? {
-        let span = Int(TunnelKeys.last - TunnelKeys.first) + 1
+        let last = TunnelKeys.last(inFormat: format)
+        let span = Int(last - TunnelKeys.first) + 1
         guard takenTunnelKeys.count < span else { return nil }
         while true {
-            let candidate = nextTunnelKey
-            nextTunnelKey = candidate == TunnelKeys.last ? TunnelKeys.first : candidate + 1
+            let candidate = nextTunnelKey > last ? TunnelKeys.first : nextTunnelKey
+            nextTunnelKey = candidate == last ? TunnelKeys.first : candidate + 1
             if takenTunnelKeys.insert(candidate).inserted { return candidate }
         }
     }

@@ -5,6 +5,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Gossip
+import Simulation
 import Synchronization
 import Topology
 import Wire
@@ -62,7 +63,8 @@ final class FlowNode {
     }
 
     static func epoch(
-        _ host: FlowHost, _ topology: Topology, _ replication: FlowReplication, _ others: [String: PeerID]
+        _ host: FlowHost, _ topology: Topology, _ replication: FlowReplication, _ others: [String: PeerID],
+        tracking: TrackingScope = TrackingScope()
     ) -> Epoch {
         let fabric = Fabric(topology, localHost: host.name)
         let bound = fabric.localPorts.map { fabric.path($0) }
@@ -71,7 +73,7 @@ final class FlowNode {
             bound: Dictionary(uniqueKeysWithValues: bound.map { ($0, PortNumber(host.portNumber($0))) }),
             tunnelPorts: topology.hosts[host.name]?.tunnelAddresses["default"].map {
                 [TunnelEnd(encapsulation: .gre, local: $0): PortNumber(MemoryDatapath.tunnelPort)]
-            } ?? [:], avoided: AvoidedPaths(), replication: replication, peers: others)
+            } ?? [:], avoided: AvoidedPaths(), replication: replication, peers: others, tracking: tracking)
     }
 }
 

@@ -14,6 +14,7 @@ final class MemoryDatapath: DatapathThread {
     static let tunnelPort: UInt32 = 1000
     var handler: (any UpcallHandler)?
     var now: UInt64 = 0
+    private(set) var tracker = UserspaceTracker(seed: 1)
     /// What leaves by an exterior port, and by the tunnel.
     var onOutput: (_ port: UInt32, _ frame: [UInt8]) -> Void = { _, _ in }
     var onTunnel: (TunnelHeader, _ frame: [UInt8]) -> Void = { _, _ in }
@@ -43,14 +44,18 @@ final class MemoryDatapath: DatapathThread {
         entries.map { InheritedFlow(id: $0.flow.id, key: $0.flow.key, statistics: $0.statistics) }
     }
     var count: Int { entries.count }
-    func removeAll() { entries.removeAll() }
+    func removeAll() {
+        entries.removeAll()
+        tracker = UserspaceTracker(seed: 1)
+    }
 
     /// A frame comes in by a port.
-    func process(_ frame: [UInt8], port: UInt32, tunnel: TunnelHeader? = nil) {
+    func process(_ frame: [UInt8], port: UInt32, tunnel: TunnelHeader? = nil, foundZone: UInt32? = nil) {
         var frame = frame
         var layout = PacketLayout()
         var key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
         key.inPort = port
+        key.foundZone = foundZone
         if let tunnel {
             key.tunnelID = UInt64(tunnel.id)
             key.tunnelSourceWords = (tunnel.source.high, tunnel.source.low)
@@ -78,7 +83,7 @@ final class MemoryDatapath: DatapathThread {
         var tunnel: TunnelHeader?
         for action in actions {
             var layout = PacketLayout()
-            _ = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+            let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
             switch action {
             case .output(let port):
                 if port.value != MemoryDatapath.tunnelPort {
@@ -103,7 +108,12 @@ final class MemoryDatapath: DatapathThread {
                 (mask.sourcePort, mask.destinationPort) = (sourceMask, destinationMask)
                 (value.ipProtocol, mask.ipProtocol) = (IPProtocol.tcp, 0xff)
                 rewrite(&frame, layout) { $0.setPorts(value, mask, ipProtocol: IPProtocol.tcp) }
-            case .setIPv6, .pushVLAN, .popVLAN, .truncate, .userspace:
+            case .setIPv6(let value, let mask): rewrite(&frame, layout) { $0.setIPv6(value.key, mask.key) }
+            case .track(.begin, let zone, _): guard tracker.begin(key.tuple, in: zone, now: now) else { return }
+            case .track(let step, let zone, _):
+                let isFound = tracker.follow(key.tuple, flags: key.tcpFlags, in: zone, now: now)
+                if step == .lookUp { process(frame, port: packet.key.inPort, foundZone: isFound ? zone.id : 0) }
+            case .pushVLAN, .popVLAN, .truncate, .userspace:
                 preconditionFailure("no drawing here needs \(action)")
             }
         }

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+import Glibc
+import Linux
+import Wire
+
+/// Requests for single entries of the kernel's connection tracking, and for its timeouts (nfnetlink_cttimeout.h).
+package struct ConntrackNetlink {
+    private typealias Entry = TrackedConnection
+    private let socket: NetlinkSocket
+
+    private static let setTimeouts: UInt16 = 8 << 8
+    private static let deleteTimeouts: UInt16 = 8 << 8 | 2
+
+    package init() throws { socket = try NetlinkSocket(protocol: 12) }  // NETLINK_NETFILTER
+
+    /// Whether the kernel was built with `NF_CONNTRACK_ZONES`.
+    package func hasZones() throws -> Bool {
+        let none = IPAddress(IPv4Address(bits: 0))
+        let tuple = ConnectionTuple(
+            source: none, destination: none, sourcePort: 0, destinationPort: 0, ipProtocol: IPProtocol.tcp)
+        do { _ = try find(tuple, zone: 1) } catch let error as SystemError where error.code == EOPNOTSUPP {
+            return false
+        }
+        return true
+    }
+
+    /// The entry that has the tuple in either direction.
+    package func find(_ tuple: ConnectionTuple, zone: UInt16) throws -> TrackedConnection? {
+        var found: Entry?
+        var request = Self.request(Entry.get, tuple, zone)
+        do {
+            try socket.request(&request, "find a tracked connection") { found = Entry($0) }
+        } catch let error as SystemError where error.code == ENOENT {}
+        return found
+    }
+
+    package func remove(_ tuple: ConnectionTuple, zone: UInt16) throws {
+        var request = Self.request(Entry.delete, tuple, zone)
+        try socket.request(&request, "delete a tracked connection")
+    }
+
+    /// Visits the entries with a mark.
+    package func walk(mark: UInt32, mask: UInt32, _ body: (TrackedConnection) -> Void) throws {
+        var request = Entry.message(Entry.get, family: 0)
+        request.attribute(Entry.Attribute.mark.rawValue, mark.bigEndian)
+        request.attribute(Entry.Attribute.markMask.rawValue, mask.bigEndian)
+        try socket.walk(request, "list tracked connections") { if let entry = Entry($0) { body(entry) } }
+    }
+
+    /// - Parameter seconds: in the order of `CTA_TIMEOUT_TCP_*`.
+    package func setTCPTimeouts(_ name: String, _ family: AddressFamily, seconds: [UInt32]) throws {
+        var request = NetlinkMessage(type: Self.setTimeouts, flags: 0x500)  // NLM_F_CREATE | NLM_F_REPLACE
+        request.append(UInt32(0))
+        request.attribute(1, name)
+        request.attribute(2, UInt16(Self.number(family)).bigEndian)
+        request.attribute(3, IPProtocol.tcp)
+        request.nest(4 | Entry.nested) { data in
+            for (type, value) in zip(UInt16(1)..., seconds) { data.attribute(type, value.bigEndian) }
+        }
+        try socket.request(&request, "set the timeouts \(name)")
+    }
+
+    package func removeTimeouts(_ name: String) throws {
+        var request = Entry.message(Self.deleteTimeouts, family: 0)
+        request.attribute(1, name)
+        try socket.request(&request, "remove the timeouts \(name)")
+    }
+
+    private static func number(_ family: AddressFamily) -> UInt8 { UInt8(family == .ipv4 ? AF_INET : AF_INET6) }
+
+    private static func request(_ type: UInt16, _ tuple: ConnectionTuple, _ zone: UInt16) -> NetlinkMessage {
+        var request = Entry.message(type, family: number(tuple.family))
+        let source: UInt16 = tuple.family == .ipv4 ? 1 : 3
+        request.nest(Entry.Attribute.original.rawValue | Entry.nested) { parts in
+            parts.nest(1 | Entry.nested) { addresses in
+                addresses.attribute(source, bytes: tuple.source.bytes)
+                addresses.attribute(source + 1, bytes: tuple.destination.bytes)
+            }
+            parts.nest(2 | Entry.nested) { ports in
+                ports.attribute(1, tuple.ipProtocol)
+                ports.attribute(2, tuple.sourcePort.bigEndian)
+                ports.attribute(3, tuple.destinationPort.bigEndian)
+            }
+        }
+        if zone != 0 { request.attribute(Entry.Attribute.zone.rawValue, zone.bigEndian) }
+        return request
+    }
+}
