@@ -73,7 +73,8 @@ struct LabNodes: Sendable {
     func apply(_ text: String, file: String, asking host: String, dryRun: Bool = false) throws {
         let answer: PlanAnswer = try LabNodes.wait {
             let response = try await client(host).call(
-                "POST", "/v1/apply", query: [("file", file), ("lab", "true"), (dryRun ? "dryRun" : "wait", "true")],
+                "POST", "/v1/apply",
+                query: [("file", file), ("lab", "true"), (dryRun ? "dryRun" : "wait", "true"), ("waitSeconds", "25")],
                 body: Array(text.utf8),
                 type: "application/yaml")
             return try JSONDecoder().decode(PlanAnswer.self, from: Data(response.body))

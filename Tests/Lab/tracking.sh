@@ -2,6 +2,7 @@
 # Connections that the datapath tracks: they cost the nodes nothing, and keep what rows promise. Scans leave few flows.
 #   tracking.sh BINARY     in the environment: COUNT (500) connections of each kind; ZONES=no: the kernel has no conntrack
 #                          zones; LOAD: so many programs use the processors meanwhile; TABLE=own: its size may be changed
+#                          FLOWS (250): what a scan may leave. On a slow computer it is no flood at times
 lab=test-tracking
 # shellcheck source=Tests/Lab/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -105,7 +106,7 @@ for kind in syn ack udp; do
     does b/one/server scan 10.0.1.12 10.0.1.11 $kind 5000
     installed=$(($(total installed) - before))
     echo "a scan of 5000 ports by $kind: $installed flows"
-    [ $installed -lt 250 ] || fail "a scan fills the table"
+    [ $installed -lt "${FLOWS:-250}" ] || fail "a scan fills the table"
 done
 [ "$(does b/one/client counter InSegs NoPorts)" = 0 ] || fail "the other tenant's connection, or a scan, got in"
 
