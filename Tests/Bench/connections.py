@@ -12,7 +12,18 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
-from harness import attempt, daemon, inside, machine, middle, note, reaches, result, run, wait_for
+from harness import (
+    attempt,
+    daemon,
+    inside,
+    machine,
+    middle,
+    note,
+    reaches,
+    result,
+    run,
+    wait_for,
+)
 from hosts import MACHINES, TRAFFIC, LinuxBridge, Selvage, Switch
 from openvswitch import OpenVSwitch
 
