@@ -145,7 +145,12 @@ struct TranslationModel {
         var (isRedirected, isDirect) = (false, false)
         if let floating, isStatic {
             real.destination = floating.target
-            known = nil
+            // Only ports that other connections are redirected to have state.
+            if !isTarget(real) || known?.reply.source != floating.target { known = nil }
+            if let known, known.original != tuple {
+                (real.destination, real.destinationPort) = (known.original.source, known.original.sourcePort)
+            }
+            isRedirected = known == nil && isTarget(real) && mayBegin
         } else if let known {
             if known.original == tuple {
                 (real.destination, real.destinationPort) = (known.reply.source, known.reply.sourcePort)
@@ -195,7 +200,7 @@ struct TranslationModel {
             return .sent(out, tuple)
         }
         var sent = real
-        if isStatic { return result(sent) }
+        if isStatic, known == nil, !isRedirected { return result(sent) }
         if let known {
             if known.original == tuple {
                 (sent.source, sent.sourcePort) = (known.reply.destination, known.reply.destinationPort)
@@ -212,7 +217,7 @@ struct TranslationModel {
         }
         let rule = rules.first { rule in
             switch rule.action {
-            case .source, .masquerade, .accept: holds(rule.condition, inner, from, out)
+            case .source, .masquerade, .accept: !isStatic && holds(rule.condition, inner, from, out)
             default: false
             }
         }
@@ -225,7 +230,8 @@ struct TranslationModel {
         }
         guard wish != nil || isRedirected else { return result(sent) }
         guard mayBegin else { return .dropped }
-        if isRedirected, floating != nil, let own = translation.floating.first(where: { $0.target == real.source }),
+        if isRedirected, floating != nil, !isStatic,
+            let own = translation.floating.first(where: { $0.target == real.source }),
             from == out || wish == nil
         {
             sent.source = own.address
