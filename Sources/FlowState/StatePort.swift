@@ -114,7 +114,7 @@ package final class StatePort: StateTransport {
             self.epoch = epoch
         }
     }
-    /// What a thread needs to read datagrams.
+    /// State for reading datagrams.
     private final class Inbox: @unchecked Sendable {  // only used with `inbox` locked
         /// Not initialized: only the pages that datagrams reach take memory.
         let buffer = UnsafeMutableRawPointer.allocate(byteCount: StatePort.largest * StatePort.burst, alignment: 16)

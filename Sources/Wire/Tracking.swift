@@ -10,7 +10,7 @@ public struct TrackingZone: Sendable, Hashable {
     public init(id: UInt32, slot: UInt16) { (self.id, self.slot) = (id, slot) }
 }
 
-/// What a datapath does with a TCP segment in its table of connections.
+/// A datapath's handling of a TCP segment in its table of connections.
 public enum TrackingStep: UInt8, Sendable {
     /// Begins the connection of a SYN.
     case begin

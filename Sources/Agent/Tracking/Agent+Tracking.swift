@@ -10,7 +10,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// What a host's datapath tracks.
+/// The connections that a host's datapath tracks.
 struct TrackingControl {
     var plan = TrackingPlan()
     var scope = TrackingScope()

@@ -43,7 +43,7 @@ package final class ConnectionCollector: Sendable {
         /// Bridges out of the plan that had no connections in the last sweep.
         var unused: Set<Tag> = []
     }
-    /// What changed rows have to set off.
+    /// Effects of changed rows.
     private struct Changes {
         var entries = NewLogEntries()
         var news: Set<Tag> = []
