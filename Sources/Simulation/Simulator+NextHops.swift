@@ -25,7 +25,7 @@ extension Simulator {
         verdict.mask.include(.etherSource)
         var hop = first
         while hop < routes.upperBound, !isEqual(hop, first) || !isFrom(fabric.routing.routes[hop], port) { hop += 1 }
-        guard hop < routes.upperBound else { return }
+        guard hop < routes.upperBound else { return askNextHop(routes, port) }
         let zone = Tag.nextHop(fabric.routing.routes[hop].identity, router: router.tag)
         verdict.connectionTags.append(.connection(tuple, zone: zone))
         if let match = state.connection(tuple, zone: zone, flags: key.tcpFlags) {
@@ -43,6 +43,21 @@ extension Simulator {
         guard chosen != hop else { return }
         verdict.connections.append(ConnectionUse(zone: zone, tuple: tuple, isNew: true, isReturn: false))
         if isTracing { note("router", Int(port), "replies go back through \(fabric.routing.routes[hop].gateway)") }
+    }
+
+    /// Makes the beginning of a connection wait for the MAC of a next hop that may have sent it.
+    private mutating func askNextHop(_ routes: Range<Int>, _ index: Int32) {
+        guard key.ipProtocol != IPProtocol.tcp || isOpening else { return }
+        let port = portRecords[Int(index)]
+        for hop in routes
+        where verdict.wait == nil && isEqual(hop, routes.lowerBound) && fabric.routing.routes[hop].port == index {
+            let gateway = fabric.routing.routes[hop].gateway
+            if port.attachment == .peer, !portRecords[Int(port.peer)].isRouter {
+                let place = whereabouts(gateway, port, portRecords[Int(port.peer)])
+                if place >= 0, place != ingressPort { continue }
+            }
+            _ = resolve(gateway, behind: index)
+        }
     }
 
     /// The route whose next hop was recorded for the packet's connection; `nil`: none was, so the hash decides.

@@ -134,6 +134,7 @@ extension Simulator {
         sharingRouter = router.hopPort == RouterRecord.noHops ? nil : router.tag
         if router.hopPort == index || router.hopPort == RouterRecord.manyHopPorts {
             noteNextHop(index, root: root, router)
+            if verdict.wait != nil { return }
         }
         let width = destination.family.width
         let staticMatch = fabric.routing.lookup(destination, root: root)

@@ -56,8 +56,6 @@ if command == "serve":          # It begins with a long datagram that nobody ask
     while True: end.sendto(bytes(4000), end.recvfrom(1)[1])
 elif command == "long": assert all(ask(address) == 4000 for _ in range(5))
 elif command == "refused": assert all(ask(address) == "refused" for _ in range(40))
-elif command == "connect":
-    for _ in range(8): socket.create_connection((address, 7), 10, ("198.51.100.1", 0))
 elif command in ("left", "right"):
     first = 10000 if command == "left" else 20000
     for port in range(first, first + 300): socket.create_connection((address, 7), 10, ("198.51.100.1", port))
@@ -98,16 +96,11 @@ quietly talk t/a/vm refused 10.0.1.13 || fail "an error about a question is drop
 
 # Both next hops have the client's address, so an answer by the wrong one is reset.
 for hop in left right; do at t/b/$hop ip addr add 198.51.100.1/32 dev lo; done
-for hop in left right; do quietly talk t/b/$hop connect 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
-# Once the router knows both MACs, no answer strays.
-for hop in 61 62; do pings t/a/vm 10.0.2.$hop || fail "the next hop 10.0.2.$hop isn't reached"; done
-resets() { for hop in left right; do at t/b/$hop nstat -saz TcpOutRsts | grep TcpOutRsts || return; done; }
-before=$(resets) || fail "resets can't be counted"
 loads=()
 for _ in 1 2; do timeout 60 sha256sum /dev/zero & loads+=($!); done
 for hop in left right; do quietly talk t/b/$hop $hop 10.0.1.11 || fail "answers don't return by the $hop next hop"; done
 kill "${loads[@]}"
-[ "$(resets)" = "$before" ] || fail "under load, answers stray. Resets before and after: $before $(resets)"
+for hop in left right; do prints 'TcpOutRsts  *0 ' at t/b/$hop nstat -saz TcpOutRsts || fail "under load, answers stray to the $hop next hop"; done
 
 wait $replaced || { cp "$work/replaced" "$work/out"; fail_timed "a replaced gateway isn't found within 30 s"; }
 says "$work/dead" Unreachable || fail "a dead neighbor isn't given up"

@@ -458,4 +458,18 @@ import Wire
         }
         #expect(noted > 10 && others > 10, "state is for where the hash is wrong")
     }
+
+    @Test func `a question from an unknown next hop waits for its MAC`() throws {
+        let host = try Host(
+            Drawings.threeNetworks + """
+                      gw:
+                        links: [{ bridge: a, address: 10.0.1.1/24 }, { bridge: out, address: 203.0.113.1/24 }]
+                        routes: [{ to: default, via: 203.0.113.254 }, { to: default, via: 203.0.113.77 }]
+                """)
+        for (hop, asked) in [("t/out/client", address("203.0.113.77")), ("t/out/far", nil)] {
+            let question = host.carry(
+                host.packet(IPProtocol.tcp, hop, "8.8.8.8", 1000, "10.0.1.11", 80, via: "t/gw/out"), at: hop)
+            #expect(question.verdict.wait?.address == asked)
+        }
+    }
 }
