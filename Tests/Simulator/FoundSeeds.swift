@@ -5,7 +5,7 @@ extension Simulator {
     /// takes minutes, and the seed belongs here.
     static let foundSeeds: [String: UInt64] = [
         "acknowledgesBeforeWriting": 1,
-        "beginsEmpty": 179,
+        "beginsEmpty": 388,
         "commitsPastMatch": 5,
         "countsItselfWhenRemoved": 1,
         "countsPreVotes": 55,
@@ -19,7 +19,7 @@ extension Simulator {
         "keepsMatchAfterRestore": 193,
         "leaksInflight": 1,
         "mistakesOldWrites": 795,
-        "neverCompares": 2,
+        "neverCompares": 1,
         "neverEndsTransfer": 10,
         "neverFetches": 1,
         "neverSendsSnapshot": 1,
@@ -32,7 +32,7 @@ extension Simulator {
         "retiresAtOnce": 2,
         "retiresByAge": 1,
         "staysJoint": 2,
-        "stopsWithoutSweep": 2,
+        "stopsWithoutSweep": 11,
         "takesAnyAnswer": 1,
         "truncatesWhatAgrees": 7,
         "trustsSuccessor": 1,
