@@ -313,7 +313,9 @@ struct TranslationModel {
         var (inner, outer) = (quoted, quoted)
         var finalSource: IPAddress?
         var isKnown = true
-        if let floating = translation.floating.first(where: { $0.address == destination && port(of: $0) == from }) {
+        if let floating = translation.floating.first(where: { $0.address == destination && port(of: $0) == from }),
+            !connections.contains(where: { $0.original.reversed == quoted && $0.reply.source == floating.target })
+        {
             destination = floating.target
             inner.source = floating.target
             outer = inner

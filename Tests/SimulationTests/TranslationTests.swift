@@ -272,6 +272,29 @@ import Wire
         #expect(checksumFaults(own.frame) == [])
     }
 
+    @Test func `an error about a floating connection quotes the port that the machine knows`() throws {
+        let host = try Host(
+            Drawings.threeNetworks + """
+                      gw:
+                        links: [{ bridge: a, address: 10.0.1.1/24 }, { bridge: out, address: 203.0.113.1/24 }]
+                        nat: [{ action: dnat 10.0.1.11 port 53, destination: 203.0.113.10, protocol: udp, destinationPort: 53 }]
+                        floating: { 203.0.113.20: 10.0.1.11 }
+                """)
+        let ports = ["203.0.113.10", "203.0.113.20"].map {
+            host.carry(
+                host.packet(udp, "t/out/client", "203.0.113.99", 2000, $0, 53, via: "t/gw/out"), at: "t/out/client"
+            ).key.sourcePort
+        }
+        try #require(ports[0] != ports[1])
+        let answer = host.carry(
+            host.packet(udp, "t/a/one", "10.0.1.11", 53, "203.0.113.99", ports[1], via: "t/gw/a"), at: "t/a/one")
+        #expect(answer.talk == "203.0.113.20:53 > 203.0.113.99:2000")
+        let refused = host.carry(
+            error(about: answer.frame, from: "203.0.113.99", mac: host.mac("t/out/client"), via: host.mac("t/gw/out")),
+            at: "t/out/client")
+        #expect(quoted(refused.frame) == "10.0.1.11:53 > 203.0.113.99:\(ports[1])")
+    }
+
     @Test func `the error about a ping quotes the identifier that it was sent with`() throws {
         let host = try host()
         let ping = host.carry(host.ping("t/a/one", to: "8.8.8.8", via: "t/gw/a"), at: "t/a/one")

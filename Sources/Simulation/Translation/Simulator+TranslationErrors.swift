@@ -12,7 +12,12 @@ extension Simulator {
         guard let quoted else { return true }
         guard let asked = translatorForm(of: quoted) else { return true }
         guard key.ipDestination == quoted.source else { return true }
-        if let floating = view.pointee.floating(key.ipDestination), floating.port == place.inPort {
+        // An answer to the quoted packet would have the reverse tuple.
+        let match = state.translation(asked.reversed, zone: place.device)
+        // A connection to a floating address has state if its client's port may have been changed.
+        if let floating = view.pointee.floating(key.ipDestination), floating.port == place.inPort,
+            match?.side != .original || match?.reply.source != floating.target
+        {
             var inner = quoted
             inner.source = floating.target
             if isTracing {
@@ -23,8 +28,7 @@ extension Simulator {
             translating.errorQuote = translatorForm(of: inner)
             return true
         }
-        // An answer to the quoted packet would have the reverse tuple.
-        guard let match = state.translation(asked.reversed, zone: place.device) else {
+        guard let match else {
             verdict.missed.append(.translation(asked.reversed, zone: place.device))
             return true
         }
