@@ -14,10 +14,11 @@ from hosts import Hosts, isolate
 
 # More than the threads of Swift's pool.
 CALLERS = 2 * os.cpu_count() + 4
-# An nft that waits while the file `hang` exists, and fails while `fail` does.
+# An nft that waits while the file `hang` exists, and refuses changes while `fail` does. It still lists: a node
+# that can't see its rules takes them for lost, and closes all attachments.
 NFT = """#!/bin/sh
 while [ -e {0}/hang ]; do touch {0}/hanging; sleep 0.1; done
-if [ -e {0}/fail ]; then echo 'Error: no such chain type' >&2; exit 1; fi
+if [ -e {0}/fail ] && [ "$1" = --file ]; then echo 'Error: no such chain type' >&2; exit 1; fi
 exec {0}/real-nft "$@"
 """
 
