@@ -87,6 +87,16 @@ extension Record {
         for field in Self.fields where field.key.hasSecrets { field.keepSecrets(of: old, in: &self) }
     }
 
+    /// Replaces all secrets by their placeholders. Returns false if the result can't be trusted to have none.
+    package mutating func hideSecrets(path: String) -> Bool {
+        let scope = Scope(Reading(.api), "", path: path)
+        for field in Self.fields where field.key.hasSecrets && field.isSet(self) && field.key.exists(in: .api) {
+            field.restore(
+                .object([field.key.apiName: field.write(self, Style(.api, hidesSecrets: true))]), into: &self, scope)
+        }
+        return scope.reading.mistakes.isEmpty
+    }
+
     /// The name of a secret that the record has only the placeholder of.
     package var hiddenSecret: String? {
         for field in Self.fields where field.key.hasSecrets && field.isSet(self) {

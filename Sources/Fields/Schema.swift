@@ -66,7 +66,7 @@ package indirect enum Schema: Sendable {
         var members: [String: Value] = [:]
         for property in properties {
             var schema = property.schema.json(&named)
-            schema["description"] = .string(property.text)
+            if !property.text.isEmpty { schema["description"] = .string(property.text) }
             members[property.name] = schema
         }
         var object: [String: Value] = [

@@ -34,6 +34,10 @@ package struct ManifestError: Error, Encodable, CustomStringConvertible {
 }
 
 extension ManifestError {
+    package init(file: String, _ problems: [Problem]) {
+        self.init(file: file, items: problems.map { Item($0.reason, $0.remedy, of: $0.object) })
+    }
+
     /// An error of the file as a whole.
     init(_ file: String, _ reason: String, _ remedy: String) { self.init(file: file, items: [Item(reason, remedy)]) }
 

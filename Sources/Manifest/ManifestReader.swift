@@ -114,7 +114,9 @@ package struct ManifestReader {
     private mutating func readTenant(_ tenant: String, _ value: Value) {
         // A manifest has only the limits of Neutron's tenant.
         if tenant != NeutronResource.tenant { tenants.insert(tenant) }
-        let (kinds, inline) = (ObjectKind.sections(.ofTenant), ObjectKind.all.filter { $0.layout == .inTenant })
+        let (kinds, inline) = (
+            ObjectKind.sections(.ofTenant), ObjectKind.all.filter { [.inTenant, .tenantField].contains($0.layout) }
+        )
         refuseEmpty(value, tenant, tenant, losing: endangered.keys.count { $0.tenant == tenant })
         for member in yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames)) {
             guard let kind = kinds.first(where: { $0.section == member.key }) else { continue }
@@ -127,7 +129,9 @@ package struct ManifestReader {
         }
         for kind in inline {
             let own = kind.ownMembers(of: value)
-            if !own.members.isEmpty { readObject(kind, .init(tenant, own, at: own.position), within: nil) }
+            if own.members.isEmpty { continue }
+            let isOwn = kind.layout == .tenantField
+            readObject(kind, .init(isOwn ? "default" : tenant, own, at: own.position), within: isOwn ? tenant : nil)
         }
     }
 
@@ -220,9 +224,10 @@ package struct ManifestReader {
 extension ObjectKind {
     /// The kinds that have a section at the top of a manifest, in a tenant or in a device. Devices come last.
     static func sections(_ naming: Naming) -> [ObjectKind] {
-        let kinds = all.filter { $0.naming == naming && ![.top, .inTenant, .absent].contains($0.layout) }.sorted {
-            $0.rank < $1.rank
-        }
+        let kinds = all.filter { $0.naming == naming && ![.top, .inTenant, .tenantField, .absent].contains($0.layout) }
+            .sorted {
+                $0.rank < $1.rank
+            }
         return kinds.filter { $0.layout != .devices } + kinds.filter { $0.layout == .devices }
     }
 

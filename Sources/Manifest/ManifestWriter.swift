@@ -56,6 +56,9 @@ package struct ManifestWriter {
                     for kind in kinds {
                         writer.writeSection(2, kind, byTenant[tenant]?.filter { $0.kind == kind } ?? [])
                     }
+                    for kind in ObjectKind.all where kind.layout == .tenantField {
+                        writer.writeFields(2, of: ObjectKey(kind, tenant + "/default"))
+                    }
                 }
             }
         }

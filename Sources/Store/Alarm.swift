@@ -39,6 +39,8 @@ package struct Alarm: Hashable, Sendable {
         case tunnels
         case keys
         case encryption
+        case expectation
+        case trial
         case datagrams
         case uplinks
         case withdrawn
@@ -56,7 +58,8 @@ package struct Alarm: Hashable, Sendable {
         /// and what is a tenant's matter.
         package var isClusterAlarm: Bool {
             switch self {
-            case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published: false
+            case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial:
+                false
             default: true
             }
         }

@@ -56,7 +56,9 @@ extension Topology {
     }
 
     /// Validates only the objects that a change can affect: changed ports and devices, their neighbors, and hosts.
-    package func problems(after change: TopologyDifference) -> [Problem] {
+    ///
+    /// - Parameter isUndo: A mirror outlives its sources, so one that is restored may name a missing one.
+    package func problems(after change: TopologyDifference, isUndo: Bool = false) -> [Problem] {
         var (touched, others) = (change.ports, Set<ObjectKey>())
         for path in change.neighbors { touched.insert(path) }
         // Most changes concern ports alone.
@@ -99,7 +101,7 @@ extension Topology {
                 touched.formUnion(ports.bound(to: host, interface: interface))
             }
         }
-        return problems(ports: touched, others: others, newMirrors: change.mirrors, hosts: withHosts)
+        return problems(ports: touched, others: others, newMirrors: isUndo ? [] : change.mirrors, hosts: withHosts)
     }
 
     /// Adds the ports and other objects to check because of changed objects that aren't ports.

@@ -161,6 +161,25 @@ import Wire
         return [Transaction(time: 1800, operations: [.putNode(node), .setFormat(7)])] + steps
     }
 
+    /// Expectations, trials, the use of a key, and with them a history.
+    private static var commandsOfFormat8: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.4.0", format: 8)
+        var expectations = Expectations(of: "acme")
+        expectations.claims = ["outside cannot reach group db tcp 22"]
+        expectations.isByTenant = true
+        let key = AccessKey(name: "used", role: .viewer, secretHash: [1], created: 1900, expires: 0)
+        let steps: [[Transaction.Operation]] = [
+            [.putNode(node), .setFormat(8)],
+            [.put(TopologyObject(expectations)), .beginTrial(Trial(seconds: 60, tenant: "acme"))],
+            [.putKey(key), .useKey("used")],
+            [.delete(expectations.key, cascade: false), .beginTrial(Trial(seconds: 5, tenant: nil))],
+            [.put(TopologyObject(expectations)), .undoes(31), .endTrial(31)],
+        ]
+        return steps.map { Transaction(time: 1900, operations: $0) }
+    }
+
     private static func entries(_ version: String) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -171,7 +190,10 @@ import Wire
                         [.init(NodeID(1), .voter), .init(NodeID(2), .joining), .init(NodeID(3), .learner)],
                         outgoing: [NodeID(1)]))),
         ]
-        let formats = [("1", commands), ("5", commandsOfFormat5), ("6", commandsOfFormat6), ("7", commandsOfFormat7)]
+        let formats = [
+            ("1", commands), ("5", commandsOfFormat5), ("6", commandsOfFormat6), ("7", commandsOfFormat7),
+            ("8", commandsOfFormat8),
+        ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
         }
@@ -210,7 +232,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1", "5", "6", "7"])
+    @Test(arguments: ["1", "5", "6", "7", "8"])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: String
     ) throws {
@@ -227,9 +249,15 @@ import Wire
         let (read, summary) = try SnapshotFile.read("\(Self.directory)/snapshot-\(version).snap")
         #expect(SnapshotFile.encode(read) == SnapshotFile.encode(state))
         #expect(summary.cluster == "c1" && read.topology == state.topology && read.members == state.members)
+        #expect(
+            read.changeLog.revisions.map { read.changeLog[$0] } == state.changeLog.revisions.map { state.changeLog[$0] }
+        )
+        #expect(read.trials == state.trials && read.keys == state.keys && (version < "8") == read.trials.isEmpty)
     }
 
-    @Test(arguments: ["1", "5", "6", "7"]) func `this version still writes what earlier ones wrote`(_ version: String)
+    @Test(arguments: ["1", "5", "6", "7", "8"]) func `this version still writes what earlier ones wrote`(
+        _ version: String
+    )
         throws
     {
         let directory = temporaryDirectory()

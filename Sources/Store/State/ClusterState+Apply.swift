@@ -82,6 +82,7 @@ extension ClusterState {
             outcome = failure
         } else {
             note(&change, at: index, &applied)
+            record(transaction, change, &applied)
             // A no-op returns the revision of the last change, so clients wait for that one.
             outcome = .done(topology.revision)
         }
@@ -96,6 +97,7 @@ extension ClusterState {
         /// Other rows, with their bytes.
         var rows = [RowKey: [UInt8]?]()
         var changesCluster: Bool { !rows.isEmpty }
+        var isUndo = false
         /// See ``Transaction/caller``.
         let caller: String?
         let nextTunnelKey: UInt32
@@ -114,6 +116,7 @@ extension ClusterState {
             var format: UInt8
             var clients: [String: ClientRecord]
             var knownSecrets: [NodeID: KnownSecrets]
+            var trials: [UInt64: Trial]
         }
     }
 
@@ -126,7 +129,7 @@ extension ClusterState {
                 : Change.Small(
                     cluster: cluster, nodes: nodes, removed: removed, tokens: tokens, authorities: authorities,
                     keys: keys, leases: leases, stateKeys: stateKeys, format: format, clients: clients,
-                    knownSecrets: knownSecrets))
+                    knownSecrets: knownSecrets, trials: trials))
     }
 
     /// Sets an object and records its old value.
@@ -161,6 +164,7 @@ extension ClusterState {
         format = small.format
         clients = small.clients
         knownSecrets = small.knownSecrets
+        trials = small.trials
     }
 
     /// Reserves an object's tunnel key.
@@ -185,7 +189,7 @@ extension ClusterState {
             return .failed(.conflict, [Problem("tenant \(tenant)", reason, remedy: "decide again")])
         }
         let difference = TopologyDifference(change.objects.all)
-        let problems = topology.problems(after: difference)
+        let problems = topology.problems(after: difference, isUndo: change.isUndo)
         return problems.isEmpty ? nil : .failed(.invalid, Array(problems.prefix(ClusterState.problemLimit)))
     }
 

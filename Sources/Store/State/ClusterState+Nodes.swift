@@ -106,6 +106,12 @@ extension ClusterState {
             }
             touch(.cluster, &change)
             format = max(format, new)
+        case .useKey(let name):
+            touch(.key(name), &change)
+            keys[name]?.lastUsed = time
+        case .beginTrial(let trial): return begin(trial, &change)
+        case .endTrial(let revision): return endTrial(revision, &change)
+        case .undoes: change.isUndo = true
         case .put, .delete, .lease, .release: break
         }
         return nil

@@ -34,6 +34,8 @@ extension ClusterState {
         state.nextTunnelKey = nextTunnelKey
         state.takenTunnelKeys = takenTunnelKeys
         state.keys = keys
+        state.changeLog = changeLog
+        state.trials = trials
         state.nodes = [node.id: node]
         state.authorities = [authority.fingerprint: authority]
         state.removed = removed

@@ -20,11 +20,18 @@ enum RowKey: Hashable, Sendable {
     case stateKey(UInt8)
     case client(String)
     case knownSecrets(NodeID)
+    case change(UInt64)
+    case trial(UInt64)
     /// A stored answer to a client.
     case answer(UInt64, UInt64)
 
     /// See ``ClusterState/sum``.
-    var isInSum: Bool { self != .meta && self != .counters }
+    var isInSum: Bool {
+        switch self {
+        case .meta, .counters, .change: false
+        default: true
+        }
+    }
 
     /// The kind, as in the database.
     var code: UInt8 {
@@ -44,6 +51,8 @@ enum RowKey: Hashable, Sendable {
         case .stateKey: 12
         case .client: 13
         case .knownSecrets: 14
+        case .change: 15
+        case .trial: 16
         }
     }
 
@@ -54,6 +63,7 @@ enum RowKey: Hashable, Sendable {
         case .object(let key): key.description
         case .node(let id), .removed(let id), .knownSecrets(let id): id.description
         case .session(let client): String(client, radix: 16)
+        case .change(let revision), .trial(let revision): String(revision)
         case .stateKey(let number): String(number)
         case .answer(let client, let serial): String(client, radix: 16) + " " + String(serial)
         case .token(let name), .authority(let name), .key(let name), .lease(let name), .client(let name): name
@@ -69,7 +79,7 @@ enum RowKey: Hashable, Sendable {
             hasher.add(UInt64(key.kind.code))
             for index in 0..<key.kind.naming.rawValue { hasher.add(key.part(index)) }
         case .node(let id), .removed(let id), .knownSecrets(let id): hasher.add(id.value)
-        case .session(let client): hasher.add(client)
+        case .session(let number), .change(let number), .trial(let number): hasher.add(number)
         case .stateKey(let number): hasher.add(UInt64(number))
         case .answer(let client, let serial):
             hasher.add(client)
@@ -121,7 +131,15 @@ extension ClusterState {
         case .key(let name):
             guard let key = keys[name] else { return nil }
             out.key(key)
-            if let caller = key.createdBy { out.text(caller) }
+            if key.createdBy != nil || key.lastUsed != nil { out.text(key.createdBy ?? "") }
+            if let time = key.lastUsed { out.number(UInt64(bitPattern: time)) }
+        case .change(let revision):
+            guard let record = changeLog[revision] else { return nil }
+            record.encode(&out)
+        case .trial(let revision):
+            guard let trial = trials[revision] else { return nil }
+            out.count(revision)
+            trial.encode(&out)
         case .client(let serial):
             guard let client = clients[serial] else { return nil }
             out.client(client)
@@ -190,6 +208,8 @@ extension ClusterState {
         keys += stateKeys.keys.sorted().map(RowKey.stateKey)
         keys += clients.keys.sorted().map(RowKey.client)
         keys += knownSecrets.keys.sorted().map(RowKey.knownSecrets)
+        keys += changeLog.revisions.map(RowKey.change)
+        keys += trials.keys.sorted().map(RowKey.trial)
         return keys
     }
 
@@ -248,6 +268,7 @@ extension ClusterState {
         case 8:
             var access = try reader.key()
             access.createdBy = reader.isAtEnd ? nil : try reader.caller()
+            access.lastUsed = reader.isAtEnd ? nil : try reader.time()
             keys[access.name] = access
             key = .key(access.name)
         case 9:
@@ -271,6 +292,14 @@ extension ClusterState {
             let known = try reader.knownSecrets()
             knownSecrets[known.node] = known
             key = .knownSecrets(known.node)
+        case 15:
+            let record = try ChangeRecord(from: &reader)
+            changeLog.insert(record)
+            key = .change(record.revision)
+        case 16:
+            let revision = try reader.longCount()
+            trials[revision] = try Trial(from: &reader)
+            key = .trial(revision)
         default: throw MalformedBytes("a row of kind \(code), which a later version wrote")
         }
         try reader.finish()

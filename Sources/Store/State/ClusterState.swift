@@ -38,6 +38,9 @@ package struct ClusterState: Sendable {
     package internal(set) var knownSecrets: [NodeID: KnownSecrets] = [:]
     /// Leased blocks by pool.
     package internal(set) var leases: [String: [Lease]] = [:]
+    package internal(set) var changeLog = ChangeLog()
+    /// Changes that wait for a confirmation, by revision.
+    package internal(set) var trials: [UInt64: Trial] = [:]
     /// Outcomes that clients may still request again.
     var sessions = SessionTable()
     /// The search for a free tunnel key starts here. Keys are reused as late as possible: frames in flight to a deleted

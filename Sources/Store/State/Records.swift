@@ -196,6 +196,8 @@ package struct AccessKey: Sendable, Equatable {
     package var expires: Int64
     /// The caller of the command that created it. The cluster sets it, from command format 5 on.
     package internal(set) var createdBy: String?
+    /// A recent use, seconds since the Unix epoch. Nodes note one in ten minutes.
+    package internal(set) var lastUsed: Int64?
 
     package init(name: String, role: AccessRole, secretHash: [UInt8], created: Int64, expires: Int64) {
         self.name = name

@@ -133,6 +133,13 @@ package struct Transaction: Sendable, Equatable {
         indirect case revokeClient(ClientRecord)
         /// Records the secrets that a node knew.
         indirect case putKnownSecrets(KnownSecrets)
+        /// Makes the preceding operations a trial, unless they changed nothing.
+        indirect case beginTrial(Trial)
+        case endTrial(UInt64)
+        /// Notes that a key was used.
+        indirect case useKey(String)
+        /// Says that the preceding operations take a revision back.
+        case undoes(UInt64)
     }
 }
 
@@ -235,6 +242,7 @@ extension Transaction.Operation {
         case .join(_, _, _, let host?): TopologyObject(host).commandFormat
         case .putStateKey, .deleteStateKey: Transaction.stateKeysFormat
         case .addClient, .revokeClient, .putKnownSecrets: Transaction.callerFormat
+        case .beginTrial, .endTrial, .useKey, .undoes: ChangeLog.format
         default: 1
         }
     }
@@ -249,7 +257,7 @@ extension Transaction.Operation {
     /// proposals can neither issue certificates nor change the members.
     func needsVote(of node: NodeID) -> Bool {
         switch self {
-        case .put, .delete: false
+        case .put, .delete, .beginTrial, .endTrial, .useKey, .undoes: false
         case .putNode(let record): record.id != node
         case .lease(_, _, _, let owner), .release(_, _, let owner): owner != node
         default: true
@@ -331,6 +339,18 @@ extension Transaction.Operation {
         case .putKnownSecrets(let known):
             out.number(UInt8(22))
             out.knownSecrets(known)
+        case .beginTrial(let trial):
+            out.number(UInt8(23))
+            trial.encode(&out)
+        case .endTrial(let revision):
+            out.number(UInt8(24))
+            out.count(revision)
+        case .undoes(let revision):
+            out.number(UInt8(26))
+            out.count(revision)
+        case .useKey(let name):
+            out.number(UInt8(25))
+            out.text(name)
         case .release(let pool, let blocks, let node):
             out.number(UInt8(14))
             out.text(pool)
@@ -391,6 +411,10 @@ extension Transaction.Operation {
         case 20: self = .addClient(try reader.client())
         case 21: self = .revokeClient(try reader.client())
         case 22: self = .putKnownSecrets(try reader.knownSecrets())
+        case 23: self = .beginTrial(try Trial(from: &reader))
+        case 24: self = .endTrial(try reader.longCount())
+        case 25: self = .useKey(try reader.text())
+        case 26: self = .undoes(try reader.longCount())
         case let code: throw MalformedBytes("an operation of kind \(code), which a later version wrote")
         }
     }

@@ -89,6 +89,7 @@ extension ByteWriter {
             number(UInt8(2))
             number(address.bits)
             number(session)
+        case .capture: preconditionFailure("captures aren't stored")
         case .ipfix(let address, let port):
             number(UInt8(3))
             self.address(address)

@@ -20,6 +20,7 @@ package final class ObjectKind: Sendable, Hashable {
         TenantSettings.kind,
         NeutronResource.kind,
         TenantDefaults.kind,
+        Expectations.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.
@@ -48,6 +49,8 @@ package final class ObjectKind: Sendable, Hashable {
         case top
         /// The keys stand in the tenant of the same name.
         case inTenant
+        /// Like ``inTenant``, but the object belongs to the tenant, and is named `default`.
+        case tenantField
         /// Manifests don't have the kind.
         case absent
     }

@@ -51,6 +51,7 @@ package struct Plan: Sendable, Equatable {
             let before = current[key]
             after.assignedKey = before?.assignedKey ?? 0
             after.keepSecrets(of: before)
+            if let old = before?.as(Expectations.self), old.claims == after.as(Expectations.self)?.claims { continue }
             running?.merge(before, into: &after, isRecorded: isRecorded)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {
                 port.keepMAC(of: old)
@@ -74,7 +75,7 @@ package struct Plan: Sendable, Equatable {
         items.sort { ($0.action == .delete ? 0 : 1, $0.key) < ($1.action == .delete ? 0 : 1, $1.key) }
     }
 
-    private static func changes(_ before: TopologyObject, _ after: TopologyObject) -> [String] {
+    static func changes(_ before: TopologyObject, _ after: TopologyObject) -> [String] {
         if before.withoutRecords == after.withoutRecords { return [] }
         func compare<T: ObjectType>(_ new: T) -> [String] { before.as(T.self).map(new.changes) ?? [] }
         var changes = compare(after.content)

@@ -23,6 +23,8 @@ package struct Mirror: Sendable, Equatable {
         case erspan(IPv4Address, session: UInt16)
         /// An external collector of flow records: IPFIX (RFC 7011) over UDP.
         case ipfix(IPAddress, port: UInt16)
+        /// The node itself, for `selvage capture`. Such a mirror is never stored.
+        case capture(UInt32, isInward: Bool)
 
         /// Whether the target receives flow records instead of frames.
         package var isRecord: Bool { if case .ipfix = self { true } else { false } }
@@ -155,6 +157,7 @@ extension Mirror.Target: CustomStringConvertible {
         case .port(let path): path.description
         case .gre(let address, let key): "gre \(address) key \(key)"
         case .erspan(let address, let session): "erspan \(address) session \(session)"
+        case .capture: "a capture"
         case .ipfix(let address, let port): "ipfix \(address) port \(port)"
         }
     }
@@ -220,6 +223,7 @@ extension Topology {
                 "leave them out, or set to: ipfix ADDRESS port NUMBER")
         }
         switch mirror.target {
+        case .capture: break
         case .ipfix(let address, let port):
             let isAll = address == IPAddress(IPv4Address(bits: .max)) || address.high | address.low == 0
             let isHost = !address.isMulticast && !isAll

@@ -21,6 +21,7 @@ tenants:
     securityGroups: { closed: {} }
     pools: { empty: {} }
     chains: { nothing: [] }
+    expect: [outside cannot reach group closed]
     bridges:
       quiet: { ports: { a: { uuid: 7f7e8a30-1111-4222-8333-000000000001 }, b: {} } }
       off: { enabled: false, subnet: [10.1.0.0/16, "fd01::/64"], assign: 10.1.2.1-10.1.2.99 }
