@@ -137,11 +137,14 @@ let package = Package(
             ]),
         room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
 
+        // ... and what can happen to all packets.
+        room("Reachability", ["Wire", "Fields", "Topology", "Fabric", "FlowTables", "Simulation"]),
+
         // ... and callers, their rights, and the requests for single objects.
         room(
             "Endpoints",
             [
-                "Wire", "Fields", "Topology", "Manifest", "Machines", "Store", "TLS", "Linux", "HTTP",
+                "Wire", "Fields", "Topology", "Manifest", "Machines", "Reachability", "Store", "TLS", "Linux", "HTTP",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
             ], compact),
 
@@ -183,7 +186,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP", "Endpoints", "Diagnosis", "Encryption",
+                "HTTP", "Endpoints", "Diagnosis", "Encryption", "Reachability",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -217,7 +220,8 @@ let package = Package(
             [
                 "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
                 "Datapath", "Manifest", "Machines", "HostStack", "HostSide", "Runtimes", "Diagnosis", "Doctor",
-                "Agent", "Encryption", "Consensus", "Health", "Names", "Gateway", "Store", "TLS", "Endpoints", "API",
+                "Agent", "Encryption", "Reachability", "Consensus", "Health", "Names", "Gateway", "Store", "TLS",
+                "Endpoints", "API",
                 "Founding",
                 "Linux",
                 "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
@@ -238,7 +242,7 @@ let package = Package(
             "Command",
             [
                 "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding",
-                "Lab", "Diagnosis", "Doctor",
+                "Lab", "Diagnosis", "Doctor", "Reachability",
                 "Machines",
                 "Gateway", "Linux", "Netlink",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
@@ -276,6 +280,7 @@ let package = Package(
         tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
         tests("Consensus", ["ClusterSimulation"]),
         tests("Encryption", ["Wire"]),
+        tests("Reachability", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest"]),
         tests("Gossip", ["Wire"]),
         tests("Diagnosis", ["Wire", "Fields", "Topology"]),
         tests("Health", ["Wire", "Topology", "FlowTables"]),
@@ -335,6 +340,7 @@ if let fuzzer {
             dependencies: [
                 "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
                 "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
+                "Reachability",
                 "Neutron", "Diagnosis", "HostStack", "Names", "Encryption",
                 "TestSupport",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),

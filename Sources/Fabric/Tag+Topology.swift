@@ -13,7 +13,7 @@ extension Tag {
     public static func chain(_ path: DevicePath) -> Tag { Tag(bits: stableHash("chain \(path)")) }
     public static func addressGroup(_ path: DevicePath) -> Tag { Tag(bits: stableHash("address group \(path)")) }
     /// A port group, or the rules of a security group. Changed membership is covered by the tags of the ports.
-    static func portGroup(_ path: DevicePath) -> Tag { Tag(bits: stableHash("port group \(path)")) }
+    package static func portGroup(_ path: DevicePath) -> Tag { Tag(bits: stableHash("port group \(path)")) }
     /// A tenant, for counting its connections. No flow depends on it.
     public static func tenant(_ name: String) -> Tag { Tag(bits: stableHash("tenant ", name)) }
     /// A host and how to reach it.

@@ -11,6 +11,11 @@ package struct Ending: Hashable, Sendable {
         self.zone = zone
         self.address = address
     }
+
+    /// The end of a single connection. Its tag takes the place of a zone, so all versions can store it.
+    package init(_ tuple: ConnectionTuple, in zone: Tag) {
+        self.init(zone: .connection(tuple, zone: zone), address: nil)
+    }
 }
 
 /// Endings that a table is searched for.
@@ -23,8 +28,13 @@ package struct EndingSet: Sendable {
         zones = Set(all.map(\.zone))
     }
 
+    /// - Parameter server: the real destination, if that of `tuple` is translated.
+    package func ends(_ tuple: ConnectionTuple, server: IPAddress? = nil, in zone: Tag) -> Bool {
+        ends(tuple.source, server ?? tuple.destination, in: zone) || zones.contains(.connection(tuple, zone: zone))
+    }
+
     /// Whether a connection between two addresses ends.
-    package func ends(_ one: IPAddress, _ other: IPAddress, in zone: Tag) -> Bool {
+    private func ends(_ one: IPAddress, _ other: IPAddress, in zone: Tag) -> Bool {
         zones.contains(zone) && [nil, one, other].contains { all.contains(Ending(zone: zone, address: $0)) }
     }
 }

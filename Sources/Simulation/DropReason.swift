@@ -72,6 +72,8 @@ package enum DropReason: String, Sendable, CaseIterable {
     case noMember = "no member of the pool takes connections"
     /// The server of a TCP connection was removed from its pool or rule.
     case serverRemoved = "the connection's server was removed"
+    /// Somebody ended the connection by command.
+    case connectionEnded = "connection was ended by command"
     /// The bridge has no free address for the machine, or leases none.
     case noLease = "no address to give"
     /// A router's port refused to relay a message of DHCP. The trace has the details.

@@ -361,6 +361,14 @@ extension Simulator {
         }
         let hash = flowHash()
         let best = fabric.routing.routes[first]
+        if let choices {
+            let equal = (first..<range.upperBound).filter { [fabric] index in
+                let route = fabric.routing.routes[index]
+                return route.sourceLength == best.sourceLength && route.weight == best.weight
+                    && route.source == best.source
+            }
+            return equal[choices.pick(among: equal.count)]
+        }
         var winner = first
         var rank: UInt64 = 0
         for index in first..<range.upperBound {

@@ -51,6 +51,8 @@ package struct Simulator: ~Copyable {
     package internal(set) var verdict = Verdict()
     /// Whether ``Verdict/trace`` is written. Tracing runs the same code as forwarding.
     package var isTracing = false
+    /// `nil` for real packets.
+    package var choices: Choices?
 
     let fabric: Fabric
     let portRecords: RecordTable<PortRecord>
@@ -320,7 +322,10 @@ package struct Simulator: ~Copyable {
     mutating func headerChanged() { headerIndex = -1 }
 
     mutating func drop(_ reason: DropReason, at port: Int32) {
-        if verdict.drop == nil || verdict.drop == .consumed { verdict.drop = reason }
+        if verdict.drop == nil || verdict.drop == .consumed {
+            verdict.drop = reason
+            verdict.dropPort = port < 0 ? nil : PortIndex(port)
+        }
         // Flows can't match the length. They only check that packets stay below the limit.
         if reason == .tooBig { verdict.isCacheable = false }
         if isTracing { note("drop", Int(port), reason.rawValue) }

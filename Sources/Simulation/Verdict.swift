@@ -51,6 +51,8 @@ package struct Verdict: Sendable {
     package internal(set) var bridgeSegment: BridgeSegment?
     /// The reason for the drop, if the packet goes nowhere.
     package internal(set) var drop: DropReason?
+    /// The port at which it was dropped. Meaningless without ``drop``.
+    package internal(set) var dropPort: PortIndex?
     /// The neighbor whose MAC is missing. The packet has to wait for it, and is then simulated again.
     package internal(set) var wait: NeighborQuery?
     /// Whether the verdict may be installed as a flow. False if it depends on more than the flow key, or if each such packet
@@ -107,6 +109,7 @@ package struct Verdict: Sendable {
     /// Clears the verdict.
     mutating func reset() {
         clear()
+        dropPort = nil
         headerCount = 0
     }
 

@@ -16,6 +16,8 @@ package struct RuleName: Sendable, Hashable {
     package var list: String
     package var rule: String
     package var text: String
+
+    package var tenant: String { String(list.prefix { $0 != "/" }.split(separator: " ").last ?? "") }
 }
 
 extension Fabric {

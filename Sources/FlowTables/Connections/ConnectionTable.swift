@@ -237,7 +237,7 @@ package struct ConnectionTable: ~Copyable {
         _ endings: EndingSet, from place: Int32, looking count: Int32, now: UInt64, _ gone: inout [Tag]
     ) -> Int32? {
         let (places, next) = records.places(from: place, looking: count) {
-            endings.ends($0.tuple.source, $0.tuple.destination, in: $0.zone)
+            endings.ends($0.tuple, in: $0.zone)
         }
         for place in places { remove(place, now, &gone) }
         return next

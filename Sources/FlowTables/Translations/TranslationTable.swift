@@ -306,7 +306,7 @@ package struct TranslationTable: ~Copyable {
         _ endings: EndingSet, from place: Int32, looking count: Int32, now: UInt64, _ gone: inout [Tag]
     ) -> Int32? {
         let (places, next) = records.places(from: place, looking: count) {
-            !$0.isReserved && endings.ends($0.original.source, $0.reply.source, in: $0.zone)
+            !$0.isReserved && endings.ends($0.original, server: $0.reply.source, in: $0.zone)
         }
         for place in places {
             let record = records[place].pointee

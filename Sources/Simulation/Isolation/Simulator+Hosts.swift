@@ -59,7 +59,7 @@ extension Simulator {
         return side > max(sender, .declared)
     }
 
-    var isSourceTranslated: Bool { mutating get { written.bits.ipSourceWords.0 != 0 } }
+    package var isSourceTranslated: Bool { mutating get { written.bits.ipSourceWords.0 != 0 } }
 
     /// Whether the frame has more tags than a flow key holds, so that its type is unknown. Linux skips any number of
     /// priority tags.

@@ -69,6 +69,7 @@ extension Simulator {
             return (member, "like the client's last connection")
         }
         guard pool.acceptingCount > 0 else { return nil }
+        if let choices { return (pool.members[Int(pool.accepting[choices.pick(among: pool.acceptingCount)])], "any") }
         let (first, why, hash) = propose(pool, own, place)
         if isHealthy(first, pool, own, place) { return (first, why) }
         // The member is down: draw again, so that the others share its load by weight.

@@ -165,14 +165,17 @@ extension Simulator {
     private mutating func redirect(to target: TargetRecord, _ place: FilterContext) -> Bool {
         // Choose by the client's address, so that all its connections reach the same target.
         let hash = mix(key.ipSource.high ^ 0x5e1f, key.ipSource.low)
-        let address = target.address(Int(truncatingIfNeeded: hash >> 33) % target.count)
+        let address = target.address(
+            choices?.pick(among: target.count) ?? Int(truncatingIfNeeded: hash >> 33) % target.count)
         var port: UInt16?
         if target.hasPorts {
             let count = Int(target.ports.last) - Int(target.ports.first) + 1
             let offset =
                 target.base >= 0
-                ? Int(key.destinationPort) - Int(target.base) : Int(truncatingIfNeeded: hash >> 17) & 0xffff
+                ? Int(key.destinationPort) - Int(target.base)
+                : choices?.pick(among: count) ?? Int(truncatingIfNeeded: hash >> 17) & 0xffff
             port = target.ports.first &+ UInt16(truncatingIfNeeded: ((offset % count) + count) % count)
+            if count > 1, target.base >= 0, let port { choices?.shiftedPorts.append(port) }
         }
         return redirect(to: address, port: port, isFloating: false, "new", place)
     }

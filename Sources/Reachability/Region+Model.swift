@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
+
+extension Region {
+    /// The only host of a model.
+    static let host = "hosts"
+
+    /// The topology that samples are simulated in. All machines run, on one host. Uplinks lead everywhere, services in line
+    /// let everything pass, and nothing answers in a bridge's name.
+    func model(keeping kept: [PortPath: Int]) -> Topology {
+        var model = Topology()
+        var host = Host(name: Self.host)
+        // No examined address, so that no packet is taken for the host's.
+        host.tunnelAddresses["default"] = IPAddress(number: 1)
+        model.hosts[host.name] = host
+        model.zones["default"] = TunnelZone(name: "default", encapsulation: .vxlan)
+        for kind in [Chain.kind, PortGroup.kind, AddressGroup.kind, SecurityGroup.kind, Pool.kind] {
+            for key in tenants.flatMap({ whole.keys(of: kind, tenant: $0) }) { model[key] = whole[key] }
+        }
+        for router in routers { model.routers[router.path] = router }
+        for bridge in bridges {
+            var plain = Bridge(path: bridge.path)
+            plain.isEnabled = bridge.isEnabled
+            plain.subnets = bridge.subnets
+            plain.filters = bridge.filters
+            model.bridges[bridge.path] = plain
+        }
+        for (number, port) in (fixtures + kept.keys.sorted().compactMap { whole.ports[$0] }).enumerated() {
+            model.ports[port.path] = plain(port, interface: "tap\(number)")
+            guard port.uplink != nil else { continue }
+            model.routers[port.path.device]?.routes += Transit.families.map {
+                Route(destination: .all($0), weight: .max, nextHop: .port(port.path))
+            }
+        }
+        TunnelKeys.assign(&model)
+        return model.withOutside(on: Self.host)
+    }
+
+    /// Whether a link leads to a device that the topology lacks, as that of a single manifest may.
+    func dangles(_ port: Port) -> Bool {
+        port.peer.map { whole.bridges[$0.device] == nil && whole.routers[$0.device] == nil } ?? false
+    }
+
+    private func plain(_ port: Port, interface: String) -> Port {
+        var plain = Port(path: port.path, kind: port.kind)
+        plain.attachment =
+            dangles(port) ? .none : port.peer.map(Attachment.peer) ?? .exterior(host: Self.host, interface: interface)
+        plain.isEnabled = port.isEnabled
+        plain.mac = port.mac
+        if plain.awaitsMAC, port.peer == nil { plain.learnedAt = 0 }
+        plain.addresses = port.addresses
+        plain.vlan = port.vlan
+        plain.groups = port.groups
+        plain.security = port.security
+        plain.allowed = port.allowed
+        plain.filters = port.filters
+        plain.granted = port.granted
+        return plain
+    }
+}
