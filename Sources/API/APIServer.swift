@@ -35,14 +35,18 @@ package final class APIServer: Sendable {
         let endpoints = APIServer.endpoints(of: node)
         let local = APIResponder(
             endpoints, foreign: ForeignEndpoints(node: node, isLocal: true).endpoint,
-            identify: { _ in Caller(name: "the local operator", role: .operator) })
+            identify: { [host = node.name] _ in Caller(name: "the local operator", role: .operator, host: host) })
         try await serve(at: .socket(socket), local)
         let remote = APIResponder(
             endpoints, foreign: ForeignEndpoints(node: node, isLocal: false).endpoint,
             onCertificate: { [self] certificate in
                 if let client = ClientIdentity(certificate) { clients.withLock { $0[client.name] = certificate } }
             }, refusals: node.refusals,
-            identify: { [replica = node.replica] credential throws(APIError) in try Caller(credential, replica) })
+            identify: { [replica = node.replica, use = KeyUse()] credential throws(APIError) in
+                let caller = try Caller(credential, replica)
+                use.note(credential, replica)
+                return caller
+            })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
     }
 

@@ -227,6 +227,8 @@ package struct KeyAnswer: Codable, Sendable {
     package var created: String
     /// The caller that created it. `nil` if it is older than command format 5.
     package var createdBy: String?
+    /// RFC 3339, exact to ten minutes.
+    package var lastUsed: String?
     /// Expiry, RFC 3339. `nil`: never.
     package var expires: String?
     /// The value for `Authorization: Bearer`. Only in the response that creates the key.

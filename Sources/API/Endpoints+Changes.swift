@@ -9,27 +9,6 @@ import NIOCore
 import Store
 import Topology
 
-/// The changes that a manifest causes.
-package struct PlanAnswer: Codable, Sendable {
-    /// The change to one object.
-    package struct Item: Codable, Sendable {
-        /// `create`, `update` or `delete`.
-        package var action: String
-        package var kind: String
-        package var name: String
-        /// The differences as text.
-        package var changes: [String]
-    }
-    package var items: [Item]
-    /// The topology revision after the change; the current one in a dry run.
-    package var revision: UInt64
-    package var applied: Bool
-    /// The nodes' progress, if the request waited.
-    package var wait: WaitAnswer?
-    /// Describes ignored parts of the manifest.
-    package var note: String?
-}
-
 /// Endpoints for several objects at once, such as transactions and manifests.
 struct ChangeEndpoints {
     let node: any ReplicatedNode
@@ -49,7 +28,7 @@ struct ChangeEndpoints {
         Endpoint(
             method: .post, path: "/v1/transactions", id: "transact", tag: "changes",
             summary: "Change several objects: all of them, or none.", access: .known,
-            parameters: [.wait, .waitSeconds],
+            parameters: [.force, .wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.transaction),
             answers: [.init(status: 200, text: "Committed.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
@@ -93,11 +72,14 @@ struct ChangeEndpoints {
             parameters: [
                 .query("dryRun", .boolean, "Show the changes without applying them."),
                 .query("dry-run", .boolean, "Another name of `dryRun`."),
+                .query(
+                    "confirm", .integer(1...86_400),
+                    "Take the change back after so many seconds, unless it is confirmed."),
                 .query("keep", .boolean, "Keep devices and ports that the manifest omits."),
                 .query(
                     "lab", .boolean,
                     "For labs: apply the lab section, and delete tenants that the manifest omits."),
-                .query("file", .string(), "The manifest's name in errors."), .wait, .waitSeconds,
+                .query("file", .string(), "The manifest's name in errors."), .force, .wait, .waitSeconds,
             ], body: .init(type: "application/yaml", schema: .string()),
             answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
             problems: [409, 422, 503]
@@ -105,28 +87,27 @@ struct ChangeEndpoints {
             // Refuse viewers before parsing the manifest. A lab's manifest concerns all tenants.
             if try call.caller.role == .viewer || call.flag("lab") { try call.mayWrite(nil) }
             let text = ManifestFile.text(of: call.body.bytes)
-            let dryRun = try call.flag("dryRun") || call.flag("dry-run")
+            let trial = try call.number("confirm", 1...86_400).map {
+                Trial(seconds: UInt32($0), tenant: call.caller.tenant)
+            }
             let keep = try call.flag("keep")
-            let written = try await node.write(for: call, from: .confirmed) { draft in
+            let answer = try await PlanAnswer(for: call, on: node) { draft in
                 let (plan, note) = try ChangeEndpoints.plan(text, call, draft.state, keep)
-                draft.isDryRun = dryRun
+                draft.isValidated = !keep
                 for item in plan.items {
                     if let object = item.object { draft.put(object) } else { draft.delete(item.key) }
                 }
+                if let trial, plan.items.contains(where: \.isVisible) { draft.add(.beginTrial(trial)) }
                 let items = plan.items.filter(\.isVisible).map { item in
                     let lost = item.action == .delete ? draft.topology[item.key]?.as(Port.self)?.binding : nil
+                    let forgone =
+                        item.action == .delete ? draft.topology[item.key]?.as(Expectations.self)?.summary : nil
                     return PlanAnswer.Item(
                         action: item.action.rawValue, kind: item.key.kind.name, name: item.key.name,
-                        changes: item.changes + (lost.map { ["in use: \($0.interface) on \($0.host)"] } ?? []))
+                        changes: item.changes + (forgone ?? [])
+                            + (lost.map { ["in use: \($0.interface) on \($0.host)"] } ?? []))
                 }
-                return PlanAnswer(items: items, revision: 0, applied: !dryRun, note: note)
-            }
-            var answer = written.result
-            answer.revision = written.revision
-            // Even if the plan has no zone: the manifest may repeat a word that isn't in force yet.
-            let isOfZones = call.caller.tenant == nil
-            if !dryRun {
-                answer.wait = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: isOfZones)
+                return (items, note)
             }
             return try .json(answer)
         }

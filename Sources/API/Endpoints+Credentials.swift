@@ -112,6 +112,7 @@ struct CredentialEndpoints {
     private static func answer(_ key: AccessKey, _ text: String? = nil) -> KeyAnswer {
         KeyAnswer(
             name: key.name, role: key.role.description, created: rfc3339(key.created), createdBy: key.createdBy,
+            lastUsed: key.lastUsed.map(rfc3339),
             expires: key.expires == 0 ? nil : rfc3339(key.expires), key: text)
     }
 

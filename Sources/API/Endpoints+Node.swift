@@ -96,10 +96,13 @@ struct NodeEndpoints {
     private var trace: Endpoint {
         var endpoint = Questions.trace.endpoint(of: node)
         endpoint.problems.append(422)
+        endpoint.access = .known
+        endpoint.answers[0].schema = TraceAnswer.schema
         endpoint.handle = { [node] call in
-            guard let port = call.query["port"], let packet = call.query["packet"] else {
-                throw APIError.badRequest("port and packet are needed")
-            }
+            let topology = node.replica.state.topology
+            let sender = try call.port(in: topology)
+            let packet = try TraceNames(topology: topology, agent: node.reports.agent, tenant: call.caller.tenant)
+                .resolve(try call.required("packet"), from: sender)
             // Simulate on the port's host. If the host is unknown, this node answers and reports the reason.
             func ask(_ port: String, _ packet: String, host: String? = nil) async throws -> TraceAnswer {
                 var host = host
@@ -108,9 +111,17 @@ struct NodeEndpoints {
                 {
                     host = owner
                 }
-                return try await Questions.trace.ask(node, ["port": port, "packet": packet], host: host)
+                return try await Questions.trace.ask(
+                    node,
+                    [
+                        "port": port, "packet": packet,
+                        "flow": call.caller.role == .operator ? call.query["flow"] ?? "" : "false",
+                    ], host: host
+                ).limited(
+                    to: call.caller.tenant)
             }
-            var answer = try await ask(port, packet, host: call.query["host"])
+            var answer = try await ask(
+                "\(sender.path)", packet, host: call.caller.tenant == nil ? call.query["host"] : nil)
             // Continue where the packet comes back from a service: at the host of that port.
             var left = answer.detours
             while !left.isEmpty, answer.next.count < NodeEndpoints.mostDetours {

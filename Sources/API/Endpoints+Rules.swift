@@ -22,7 +22,7 @@ struct RuleEndpoints {
             parameters: RuleEndpoints.parameters + [
                 .query(
                     "before", .string(), "Insert before this rule. Default: keep the position, or append a new rule."),
-                .wait, .waitSeconds,
+                .force, .wait, .waitSeconds,
             ],
             body: .init(type: "application/json", schema: Form<Rule>.record().schema),
             answers: [.init(status: 200, text: "Saved.", schema: Schemas.change)],
@@ -61,7 +61,7 @@ struct RuleEndpoints {
         Endpoint(
             method: .delete, path: "/v1/chains/{tenant}/{name}/rules/{rule}", id: "delete-rule", tag: "chains",
             summary: "Delete a rule from a chain.", access: .known,
-            parameters: RuleEndpoints.parameters + [.wait, .waitSeconds],
+            parameters: RuleEndpoints.parameters + [.force, .wait, .waitSeconds],
             answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)], problems: [404, 409, 422, 503]
         ) { [node] call in
             let id = call.part("rule")

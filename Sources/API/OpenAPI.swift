@@ -12,6 +12,8 @@ extension APIServer {
         all += MemberEndpoints(node: node).all
         all += ClusterEndpoints(node: node).all
         all += NodeEndpoints(node: node).all
+        all += TrafficEndpoints(node: node).all + TableEndpoints(node: node).all + HistoryEndpoints(node: node).all
+        all.append(.reach(on: node))
         var own = Endpoint(
             method: .get, path: "/v1/openapi.json", id: "openapi", tag: "node", summary: "This document.",
             access: .open,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Fields
+import Reachability
 import Topology
 
 extension Schemas {
@@ -40,6 +41,10 @@ extension Schemas {
     static let plan = Schema.named(
         "Plan",
         [
+            Property(
+                "impact", Schema(of: Impact.self), "In a dry run: the connections that become possible or impossible."),
+            Property("breaches", Schema(of: [Breach].self), "Expectations that it breaks, or makes undecidable."),
+            Property("confirmSeconds", .integer(), "The time in which the change must be confirmed."),
             Property(
                 "items",
                 .array(
@@ -146,6 +151,7 @@ extension Schemas {
             Property("role", .string(), required: true, "Its role."),
             Property("created", time, required: true, "Creation time."),
             Property("createdBy", .string(), "The caller that created it; absent if it is older than version 0.4."),
+            Property("lastUsed", time, "Its last use, exact to ten minutes."),
             Property("expires", time, "Expiry; absent if it never expires."),
             Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
             Property("replaced", .boolean, "Whether a key of this name existed. Its secret is invalid now."),

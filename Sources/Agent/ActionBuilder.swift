@@ -109,6 +109,8 @@ struct ActionBuilder {
                         tos: header.tunnelTOS))
             )
             steps.append(.output(tunnel.port))
+        case .outside(.capture(let id, let isInward)):
+            steps.append(.userspace(cookie: Captures.cookie(id, isInward: isInward)))
         case .outside(.ipfix):
             let path = RecordedPath(verdict, copy, epoch.fabric)
             guard let cookie = epoch.recorder?.cookie(of: path, now: wallMilliseconds()) else { return }
@@ -219,4 +221,6 @@ package enum ActionCookies {
     package static let probe: UInt64 = 2
     /// Low byte of the cookies of packets that were sampled for flow records, see ``FlowRecorder``.
     package static let sampled: UInt64 = 3
+    /// A copy for a capture, which the higher bits name.
+    package static let captured: UInt64 = 4
 }

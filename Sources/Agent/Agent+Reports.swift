@@ -27,15 +27,19 @@ extension Agent {
 
     /// Packets and bytes that each rule matched on this host.
     @available(*, noasync)
-    package func rules() -> [RuleReport] {
-        var sums: [RuleName: (packets: UInt64, bytes: UInt64)] = [:]
-        for report in ask({ PacketThread.Message.rules($0) }).joined() {
-            let before = sums[report.name] ?? (0, 0)
-            sums[report.name] = (before.packets &+ report.packets, before.bytes &+ report.bytes)
-        }
-        return sums.map { RuleReport(name: $0.key, packets: $0.value.packets, bytes: $0.value.bytes) }
-            .sorted { ($0.name.list, $0.name.rule) < ($1.name.list, $1.name.rule) }
+    package func rules() -> [RuleName: Amount] {
+        ask { PacketThread.Message.rules($0) }.reduce([:]) { $0.merging($1, uniquingKeysWith: +) }
     }
+
+    /// The counts of any port, of packets that came in on this host.
+    @available(*, noasync)
+    package func measures(of port: PortPath) -> [PortMeasure: Amount] {
+        ask { PacketThread.Message.measures(of: .port(port), $0) }.reduce([:]) { $0.merging($1, uniquingKeysWith: +) }
+    }
+
+    /// One for each packet thread.
+    @available(*, noasync)
+    package func trafficLogs() -> [TrafficLog] { ask { PacketThread.Message.trafficLog($0) } }
 
     /// The datapath's ports, with the virtual ports that are bound to them.
     @available(*, noasync)

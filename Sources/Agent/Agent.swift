@@ -82,6 +82,8 @@ package final class Agent: Sendable {
     /// `nil` if the datapath tracks no connections.
     let collector: ConnectionCollector?
     let mayTrack = Atomic(false)
+    package let captures = Captures()
+    private let counted = CountedFlows()
     private let announcer: Announcer
     private let logRule: @Sendable (RuleLog) -> Void
     private let forwardQuestion: @Sendable (NameQuestion) -> Void
@@ -148,7 +150,7 @@ package final class Agent: Sendable {
                     broadcast: { announcer.broadcast($0) },
                     logRule: logRule, forwardQuestion: forwardQuestion, bridgeConnections: bridgeConnections,
                     shares: shares,
-                    claims: claims)
+                    claims: claims, counted: datapath.sharesFlows ? counted : nil, captures: captures)
                 threads.append(thread)
                 return thread
             }
@@ -221,7 +223,7 @@ package final class Agent: Sendable {
     package var topology: Topology { published.withLock { $0.topology } }
 
     /// The tables in force. Doesn't block.
-    var fabric: Fabric { published.withLock { $0.fabric } }
+    package var fabric: Fabric { published.withLock { $0.fabric } }
 
     /// Puts a topology in force: binds and unbinds ports, and re-evaluates every flow that the change concerns.
     ///

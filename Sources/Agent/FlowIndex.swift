@@ -21,8 +21,7 @@ struct FlowRecord {
     var previousInSet: Int32 = -1
     /// The reason why it drops its packets, if it does.
     var drop: DropReason?
-    /// The rules that its packets match, as a place in ``RuleCounts``; -1: none.
-    var matchedRules: Int32 = -1
+    var account: FlowAccount?
     /// The first tag that belongs to a connection, in the list of own tags; -1: none.
     var firstOwn: Int32 = -1
     var isLive = true
@@ -102,28 +101,17 @@ struct FlowIndex: ~Copyable {
 
     func mask(of record: FlowRecord) -> FlowMask { masks[Int(record.mask)] }
 
-    /// Updates the counters of a flow. Returns their increase, with the rules that the flow's packets match.
+    /// Updates the counters of a flow, and returns the former ones.
     @discardableResult
-    func setStatistics(_ statistics: FlowStatistics, of id: FlowID) -> (
-        matchedRules: Int32, packets: UInt64, bytes: UInt64
-    ) {
-        guard let slot = find(id) else { return (-1, 0, 0) }
-        let before = records[slot].pointee.statistics
-        records[slot].pointee.statistics = statistics
-        // The counters of a flow that was installed over itself start again.
-        guard statistics.packets >= before.packets, statistics.bytes >= before.bytes else {
-            return (records[slot].pointee.matchedRules, statistics.packets, statistics.bytes)
-        }
-        return (
-            records[slot].pointee.matchedRules, statistics.packets - before.packets, statistics.bytes - before.bytes
-        )
+    func setStatistics(_ statistics: FlowStatistics, of id: FlowID) -> (slot: Int32, before: FlowStatistics)? {
+        find(id).map { ($0, exchange(&records[$0].pointee.statistics, with: statistics)) }
     }
 
     /// Adds a flow, or updates the actions and tags of the flow with that id. Equal lists of actions are shared: `flow.actions` becomes the
     /// common instance.
     mutating func put(
         _ flow: inout Flow, sample: FlowKey, now: UInt64, isStanding: Bool, tags: [Tag], own: [Tag] = [],
-        drop: DropReason? = nil, matchedRules: Int32 = -1, share tenantShare: TenantShare? = nil
+        drop: DropReason? = nil, account: FlowAccount? = nil, share tenantShare: TenantShare? = nil
     ) {
         let set = self.set(of: tags)
         flow.actions = share(flow.actions, set)
@@ -151,7 +139,8 @@ struct FlowIndex: ~Copyable {
             link(slot, set)
             countFlow(sample.inPort, 1)
         }
-        (records[slot].pointee.drop, records[slot].pointee.matchedRules) = (drop, matchedRules)
+        records[slot].pointee.drop = drop
+        records[slot].pointee.account = account
         linkOwn(slot, own)
     }
 
@@ -164,6 +153,7 @@ struct FlowIndex: ~Copyable {
         records[slot].pointee.tenantShare?.flows.subtract(1, ordering: .relaxed)
         records[slot].pointee.isLive = false
         records[slot].pointee.actions = []
+        records[slot].pointee.account = nil
         records.give(back: slot)
     }
 

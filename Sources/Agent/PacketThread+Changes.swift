@@ -42,7 +42,10 @@ extension PacketThread {
             case .inherit(let inherited): inherit(inherited, thread)
             case .report(let reply): reply.put(report(thread))
             case .check(let id, let reply): reply.put(flows.find(id).map { isStale(flows[$0]) } ?? false)
-            case .count(let reply): reply.put(counters)
+            case .count(let reply):
+                refreshCounts(thread)
+                counters.drops = counts.drops
+                reply.put(counters)
             case .deliver(let answer, let question): deliver(answer, to: question, thread, generation: 0)
             case .deliverAll(let frames, let port):
                 guard let index = epoch.fabric.port(port) else { continue }
@@ -55,9 +58,12 @@ extension PacketThread {
                 reportUse(thread)
                 reply?.put(true)
             case .rules(let reply):
-                readStatistics(thread)
-                reply.put(
-                    ruleCounts.sums.map { RuleReport(name: $0.key, packets: $0.value.packets, bytes: $0.value.bytes) })
+                refreshCounts(thread)
+                reply.put(counts.rules)
+            case .measures(let port, let reply):
+                refreshCounts(thread)
+                reply.put(counts.measures(of: port))
+            case .trafficLog(let reply): reply.put(trafficLog)
             }
         }
         decide(stateQueryQueue.takeDue(now: now), isOver: true, thread)
@@ -108,7 +114,7 @@ extension PacketThread {
         }
         self.epoch = epoch
         flowShares.removeAll(keepingCapacity: true)
-        ruleCounts.forgetPlaces()
+        counts.adopt(epoch.fabric, changed: changed)
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
         noteAdvertisements()
         decideAgain(flows.flows(with: changed), thread)
@@ -221,11 +227,11 @@ extension PacketThread {
                 if record.isStanding { standing[Arrival(record.sample)] = flow.id }
                 install(decision, thread, isStanding: record.isStanding)
             } else {
+                track(&flow, sample: record.sample, isStanding: record.isStanding, thread)
                 if flow.actions != record.actions {
                     counters.replaced &+= 1
                     thread.install(flow)
                 }
-                track(&flow, sample: record.sample, isStanding: record.isStanding)
             }
         }
     }
@@ -259,7 +265,7 @@ extension PacketThread {
                     let decision = decision(for: old.key)
                     if decision.flow.id == id {
                         install(decision, thread)
-                        flows.setStatistics(old.statistics, of: id)
+                        startCounting(id, at: old.statistics)
                         continue
                     }
                 }
@@ -287,6 +293,7 @@ extension PacketThread {
 
     func expire(_ thread: any DatapathThread) {
         reportUse(thread)
+        trafficLog.advance(to: now)
         idle.removeAll(keepingCapacity: true)
         flows.forEach { record in if isIdle(record) { idle.append(record.id) } }
         removeIdle(thread)
@@ -301,19 +308,11 @@ extension PacketThread {
     func removeIdle(_ thread: any DatapathThread) {
         for id in idle.suffix(AgentLimits.removedAtOnce) {
             guard let slot = flows.find(id), isIdle(flows[slot]) else { continue }
-            remove(id, thread)
+            remove(id, isIdle: true, thread)
             counters.expired &+= 1
         }
         idle.removeLast(min(idle.count, AgentLimits.removedAtOnce))
         if !idle.isEmpty { broadcast(.removeIdle(thread: index)) }
-    }
-
-    /// Reads the counters of the flows.
-    private func readStatistics(_ thread: any DatapathThread) {
-        thread.forEachFlow { id, statistics in
-            let more = flows.setStatistics(statistics, of: id)
-            ruleCounts.count(more.matchedRules, packets: more.packets, bytes: more.bytes)
-        }
     }
 
     /// Time without packets after which a flow is removed. Flows of closed connections go sooner.

@@ -35,6 +35,7 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
         }
+        if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
             if holdsForState(packet, at: port, attempt) { return false }
@@ -63,7 +64,11 @@ extension PacketThread {
         let begins = simulator.verdict.beginsConnection
         let isOfFlood = isOfFlood(at: port)
         if simulator.verdict.isCacheable, !begins, !isOfFlood, !isOpening(packet.key) { install(decision, thread) }
-        count(simulator.verdict, packet.key, packet.bytes.count, at: port)
+        report(simulator.verdict, packet.key, at: port)
+        // A flow that passes a packet up has counted it, as passed.
+        if packet.cookie != ActionCookies.tooLong || simulator.verdict.drop != nil {
+            countPacket(packet.key, length: packet.bytes.count)
+        }
         defer { if isOfFlood, let refusal = generalRefusal(of: packet.key) { install(refusal, thread) } }
         if simulator.verdict.tracking.first?.step == .lookUp {
             // A lookup may pass the packet up again at once, which overwrites the verdict.
@@ -149,13 +154,9 @@ extension PacketThread {
             && !(simulator.verdict.connections.isEmpty && simulator.verdict.translations.isEmpty)
     }
 
-    func count(_ verdict: borrowing Verdict, _ key: FlowKey, _ length: Int, at port: PortIndex) {
+    func report(_ verdict: borrowing Verdict, _ key: FlowKey, at port: PortIndex) {
         if !verdict.logs.isEmpty { log(verdict, key, at: port) }
-        if !verdict.rules.isEmpty {
-            ruleCounts.count(ruleCounts.place(of: verdict.rules, epoch.fabric), packets: 1, bytes: UInt64(length))
-        }
         guard let reason = verdict.drop else { return }
-        counters.drops[reason, default: 0] &+= 1
         if reason == .spoofedMAC || reason == .spoofedAddress {
             epoch.machines?.refuse(
                 .init(mac: key.etherSource, fault: .init(reason, key), seen: now), at: epoch.fabric.path(port))

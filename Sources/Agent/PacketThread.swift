@@ -37,7 +37,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         /// Asks the thread whether an installed flow would be decided differently now.
         case check(FlowID, Reply<Bool>)
         case count(Reply<AgentCounters>)
-        case rules(Reply<[RuleReport]>)
+        case rules(Reply<[RuleName: Amount]>)
+        case measures(of: Tag, Reply<[PortMeasure: Amount]>)
+        case trafficLog(Reply<TrafficLog>)
         /// Send a machine the answer to its DNS question.
         case deliver([UInt8], to: NameQuestion)
         /// Send frames of a bridge out of a port of this host.
@@ -105,7 +107,13 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     let bridgeConnections: SharedBridgeConnections
     /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
     var nextNameTick: UInt64 = 0
-    var ruleCounts = RuleCounts()
+    var counts = TrafficCounts()
+    var trafficLog = TrafficLog()
+    /// `nil` unless threads share flows.
+    let counted: CountedFlows?
+    /// Time from which a report may have the flows' counters read again.
+    var nextReading: UInt64 = 0
+    let captures: Captures
     var nextExpiry: UInt64 = 0
     /// Schedule of router advertisements to machines.
     var advertised = AdvertisementSchedule()
@@ -129,7 +137,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
         bridgeConnections: SharedBridgeConnections = SharedBridgeConnections(), shares: TenantShares = TenantShares(),
-        claims: ClaimInbox = ClaimInbox()
+        claims: ClaimInbox = ClaimInbox(), counted: CountedFlows? = nil, captures: Captures = Captures()
     ) {
         self.index = index
         self.epoch = epoch
@@ -144,6 +152,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.bridgeConnections = bridgeConnections
         self.shares = shares
         self.claims = claims
+        self.counted = counted
+        self.captures = captures
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
     }
 
@@ -159,6 +169,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             epoch.recorder?.note(packet, now: wallMilliseconds())
             return
         }
+        if packet.cookie & 0xff == ActionCookies.captured { return captures.note(packet) }
         now = clock()
         switch epoch.ingress(packet.key.inPort) {
         case .exterior(let port):
@@ -193,7 +204,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         if simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable {
             if installsStanding { install(decision, thread) } else { broadcast(.arrival(packet.key)) }
         }
-        if let reason = simulator.verdict.drop { counters.drops[reason, default: 0] &+= 1 }
+        countPacket(packet.key, length: packet.bytes.count)
         return decision.actions
     }
 
@@ -219,7 +230,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             counters.overFlowShare &+= 1
             return
         }
-        track(&flow, sample: decision.sample, isStanding: isStanding, share: share?.tenant)
+        track(&flow, sample: decision.sample, isStanding: isStanding, share: share?.tenant, thread)
         thread.install(flow)
         counters.installed &+= 1
     }
@@ -235,17 +246,25 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Notes the flow of the last simulation, with all that it depends on.
     ///
     /// - Parameter share: counts the flow if it is new.
-    func track(_ flow: inout Flow, sample: FlowKey, isStanding: Bool, share: TenantShare? = nil) {
+    func track(
+        _ flow: inout Flow, sample: FlowKey, isStanding: Bool, share: TenantShare? = nil, _ thread: any DatapathThread
+    ) {
+        let account = account(for: sample, flow.mask)
+        if let slot = flows.find(flow.id), let old = flows[slot].account?.tally.fate, old != account?.tally.fate {
+            settle(flow.id, removing: false, thread)
+        }
         flows.put(
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
-            matchedRules: ruleCounts.place(of: simulator.verdict.rules, epoch.fabric), share: share)
+            account: account, share: share)
         noteConnections(of: flow.id)
         noteMissed(of: flow.id)
     }
 
-    func remove(_ id: FlowID, _ thread: any DatapathThread) {
-        thread.remove(id)
+    /// - Parameter isIdle: whether its counters have just been read, and stood still.
+    func remove(_ id: FlowID, isIdle: Bool = false, _ thread: any DatapathThread) {
+        if isIdle { thread.remove(id) } else { settle(id, removing: true, thread) }
+        counted?.forget(id)
         flows.remove(id)
     }
 

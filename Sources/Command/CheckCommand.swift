@@ -3,6 +3,7 @@ import ArgumentParser
 import Fields
 import Machines
 import Manifest
+import Reachability
 import Topology
 
 /// `selvage check`.
@@ -30,10 +31,20 @@ struct CheckCommand: ReportingCommand {
                 // Only the cluster knows its tunnels.
                 manifest.topology.zones = [:]
                 for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
+                try Self.testExpectations(of: manifest)
                 if output.isTable { print("\(file): no mistakes") }
             } catch { errors.append(error) }
         }
         try output.show(errors) { for error in errors { note("\(error)") } }
         if !errors.isEmpty { throw ExitCode(ExitStatus.failed) }
+    }
+
+    private static func testExpectations(of manifest: Manifest) throws(ManifestError) {
+        let breaches = manifest.tenants.sorted().flatMap { manifest.topology.breaches(of: $0) }
+        for breach in breaches where !breach.isCertain { note("\(manifest.file): warning: \(breach.text)") }
+        let mistakes = breaches.filter(\.isCertain).map {
+            Problem($0.subject, "is broken: \($0.evidence)", remedy: "change the network or the expectation")
+        }
+        if !mistakes.isEmpty { throw ManifestError(file: manifest.file, mistakes) }
     }
 }

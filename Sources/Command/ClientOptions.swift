@@ -19,7 +19,10 @@ package struct ClientOptions: ParsableArguments {
     var socket: String?
     @Option(name: .customLong("lab"), help: "Name of the lab, if several are running.")
     var labName: String?
-    @Option(help: "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421.")
+    @Option(
+        help:
+            "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421. Default: see selvage use."
+    )
     var server: String?
     @Option(help: "With --server: file with the cluster's authorities (authorities.pem).")
     var ca: String?
@@ -34,9 +37,16 @@ package struct ClientOptions: ParsableArguments {
 
     package init() {}
 
+    /// The server of the options, the variables or `selvage use`. It has none for a socket or lab.
+    func choice() throws -> ServerChoice {
+        let own = ServerChoice(server: server, ca: ca, cert: cert, key: key, accessKey: accessKey)
+        return try server == nil && (socket != nil || labName != nil)
+            ? own : own.completed(by: .ofVariables).completed(by: .saved())
+    }
+
     /// Clients for the selected nodes. Any of them can answer.
     func clients() throws -> [APIClient] {
-        if let server { return [try remote(server)] }
+        if case let choice = try choice(), let server = choice.server { return [try remote(server, choice)] }
         let sockets =
             try lab().map { lab in try lab.hosts().map(lab.directory.nodeSocket) } ?? [socket ?? Self.standardSocket]
         return sockets.map { APIClient(.socket($0), timeoutSeconds: timeout) }
@@ -47,7 +57,7 @@ package struct ClientOptions: ParsableArguments {
 
     /// The selected lab. On a host with a node only `--lab` selects one: while that node is stopped, a hook must not change a lab.
     func lab() throws -> Lab? {
-        guard server == nil, socket == nil else { return nil }
+        guard try choice().server == nil, socket == nil else { return nil }
         return try labName == nil && (Self.hasNode || Lab.runningNames().isEmpty) ? nil : Lab.running(labName)
     }
 
@@ -84,7 +94,8 @@ package struct ClientOptions: ParsableArguments {
         try await ask { try await $0.value(method, path, query: query, body: body) }
     }
 
-    private func remote(_ server: String) throws -> APIClient {
+    private func remote(_ server: String, _ choice: ServerChoice) throws -> APIClient {
+        let (ca, cert, key, accessKey) = (choice.ca, choice.cert, choice.key, choice.accessKey)
         let isBareIPv6 = IPAddress(server)?.family == .ipv6
         guard let address = splitAddress(server) ?? splitAddress(isBareIPv6 ? "[\(server)]:7421" : "\(server):7421")
         else {
@@ -122,4 +133,9 @@ package struct ClientOptions: ParsableArguments {
     }
 
     private func text(_ file: String) throws -> String { try ManifestFile.text(at: file) }
+}
+
+/// A query of the parameters that have a value.
+func given(_ parameters: KeyValuePairs<String, (any CustomStringConvertible)?>) -> [(String, String)] {
+    parameters.compactMap { name, value in value.map { (name, $0.description) } }
 }

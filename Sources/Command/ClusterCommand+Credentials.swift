@@ -180,8 +180,13 @@ extension ClusterCommand {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
                 try output.show(keys) {
                     output.table(
-                        ["NAME", "ROLE", "CREATED", "EXPIRES", "CREATED BY"],
-                        keys.map { [$0.name, $0.role, $0.created, $0.expires ?? "never", $0.createdBy ?? ""] },
+                        ["NAME", "ROLE", "CREATED", "EXPIRES", "CREATED BY", "LAST USED"],
+                        keys.map {
+                            [
+                                $0.name, $0.role, $0.created, $0.expires ?? "never", $0.createdBy ?? "",
+                                $0.lastUsed ?? "",
+                            ]
+                        },
                         none: "no keys")
                 }
             }

@@ -10,14 +10,16 @@ package enum Commands {
         BindCommand.self,
         UnbindCommand.self, ReleaseCommand.self, MigrateCommand.self, AttachCommand.self, DetachCommand.self,
         MemberCommand.self,
-        ExportCommand.self, WatchCommand.self,
+        ExportCommand.self, WatchCommand.self, HistoryCommand.self, UndoCommand.self, ConfirmCommand.self,
         TopologyCommand.self,
     ]
     package static let why: [any ParsableCommand.Type] = [
-        TraceCommand.self, FlowsCommand.self, StateCommand.self, RulesCommand.self, DatapathCommand.self,
+        ObserveCommand.self, CaptureCommand.self, ReachCommand.self, TraceCommand.self, FlowsCommand.self,
+        StateCommand.self, RulesCommand.self, DatapathCommand.self,
         TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self,
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
+    package static let use: any ParsableCommand.Type = UseCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self
 
     /// Runs the supervisor of a lab and exits, if the arguments name it. Call this before the first `await`.

@@ -5,6 +5,7 @@ import Diagnosis
 import Doctor
 import Foundation
 import Founding
+import Linux
 import Store
 import Topology
 import Wire
@@ -96,7 +97,7 @@ struct DoctorCommand: ReportingCommand {
         if !(1...86_400).contains(waitSeconds) { throw ValidationError("--wait-seconds: use 1 to 86400") }
     }
 
-    private var isOfThisHost: Bool { client.server == nil && client.labName == nil }
+    private var isOfThisHost: Bool { (try? client.choice())?.server == nil && client.labName == nil }
 
     func perform() async throws {
         // A running lab is meant only if nothing points to this host.
@@ -105,7 +106,7 @@ struct DoctorCommand: ReportingCommand {
         var patient: Patient
         if let lab {
             patient = try await Patient(lab)
-        } else if client.server != nil {
+        } else if try client.choice().server != nil {
             patient = try await Patient(clusterOf: client)
         } else {
             patient = try await thisHost()

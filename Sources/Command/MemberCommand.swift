@@ -29,6 +29,7 @@ struct MemberCommand: ReportingCommand {
             """)
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
+    @OptionGroup var forcing: ForceOption
     @OptionGroup var output: OutputOptions
     @Argument(help: "The pool, as tenant/pool. Omit to show all pools.") var pool: String?
     @Argument(
@@ -146,7 +147,7 @@ struct MemberCommand: ReportingCommand {
         let sent = Array(try JSONEncoder().encode(resource))
         let response = try await client.ask {
             try await $0.call(
-                "PUT", path, query: waiting.query, headers: [("If-Match", "\(revision)")], body: sent)
+                "PUT", path, query: waiting.query + forcing.query, headers: [("If-Match", "\(revision)")], body: sent)
         }
         let answer = try ChangeAnswer(response)
         let what =

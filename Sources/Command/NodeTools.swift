@@ -16,6 +16,7 @@ struct TraceCommand: ReportingCommand {
             The packet goes through the same simulation as real packets. Nothing is sent.
 
             Examples:
+              selvage trace vm1 sql1 tcp 5432
               selvage trace acme/web/vm1 'icmp to 10.0.2.21'
               selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
               selvage trace acme/web/vm1 'udp to 10.0.2.21:53 ttl 1'
@@ -26,7 +27,7 @@ struct TraceCommand: ReportingCommand {
 
     @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "Port where the packet arrives, as tenant/device/port.") var port: String
+    @Argument(help: "Port where the packet arrives, as tenant/device/port or a unique end of that.") var port: String
     @Argument(help: "The packet, similar to tcpdump's output.") var packet: [String]
 
     func perform() async throws {
@@ -62,6 +63,7 @@ struct FlowsCommand: ReportingCommand {
     var matching: String?
     @OptionGroup var output: OutputOptions
     @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
+    @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
 
     func perform() async throws { try await node.report(Questions.flows, show: show) }
 
@@ -69,7 +71,9 @@ struct FlowsCommand: ReportingCommand {
         var everything: [String: [FlowAnswer]] = [:]
         for (host, installed) in answers {
             let flows = installed.filter { flow in
-                matching.map { "\(flow.ingress) \(flow.matchText) \(flow.actionsText)".contains($0) } ?? true
+                let line = "\(flow.ingress) \(flow.matchText) \(flow.actionsText)"
+                return (checks || !output.isTable || !line.namesHealthCheck)
+                    && matching.map { line.contains($0) } ?? true
             }
             let shown = all ? flows : flows.filter { !$0.isStanding }
             everything[host] = shown
@@ -98,7 +102,7 @@ struct RulesCommand: ReportingCommand {
         commandName: "rules", abstract: "Count the packets that matched each rule, on all hosts together.",
         discussion: """
             Lists rules of chains, security groups and translations that matched a packet since the hosts' nodes started. Each \
-            packet counts on the host where it arrives. The counts lag by a few seconds.
+            packet counts on the host where it arrives.
             """)
 
     @OptionGroup var node: NodeOptions
@@ -108,6 +112,16 @@ struct RulesCommand: ReportingCommand {
     @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
 
     func perform() async throws {
+        do { try await askHosts() } catch let refusal as APIRefusal where refusal.status == 403 && node.host == nil {
+            // Tenants may not ask single hosts.
+            let answer: HostsAnswer<RuleAnswer> = try await node.client.value(
+                "GET", "/v1/rule-counts", query: given(["matching": matching]))
+            try output.show(answer) { show(answer.items) }
+            noteSilent(answer.silent)
+        }
+    }
+
+    private func askHosts() async throws {
         let arguments = ["matching": matching]
         guard all || output.isTable, try node.meansCluster else {
             return try await node.report(Questions.rules, arguments, output: output) { show($0.flatMap(\.answer)) }
@@ -121,19 +135,9 @@ struct RulesCommand: ReportingCommand {
     }
 
     private func show(_ counts: [RuleAnswer]) {
-        var sums: [String: RuleAnswer] = [:]
-        for one in counts {
-            let key = "\(one.list) \(one.rule) \(one.text)"
-            if sums[key] == nil {
-                sums[key] = one
-            } else {
-                sums[key]?.packets &+= one.packets
-                sums[key]?.bytes &+= one.bytes
-            }
-        }
         output.table(
             ["LIST", "RULE", "PACKETS", "BYTES", "DEFINITION"],
-            sums.values.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }.map {
+            counts.summed.map {
                 [$0.list, $0.rule, "\($0.packets)", "\($0.bytes)", $0.text]
             }, none: "no rule has matched")
     }
@@ -196,7 +200,10 @@ struct DatapathCommand: ReportingCommand {
         print("\(host)  \(answer.kind)")
         for port in answer.ports { if let warning = port.warning { print("  warning: \(port.name): \(warning)") } }
         output.counters(answer.counters.filter(PacketCounts.isTrouble), prefix: "  problem: ")
-        output.counters(answer.drops, prefix: "  dropped: ")
+        // What routers and bridges consume isn't lost.
+        output.counters(
+            answer.drops.filter { $0[0] != "consumed" }.map { [String($0[0].trimmingPrefix("dropped ")), $0[1]] },
+            prefix: "  dropped: ")
         let width = answer.ports.map { $0.name.count }.max() ?? 0
         let numbers = Columns.width(answer.ports.map { "\($0.number)" }, least: 4)
         for port in answer.ports {

@@ -27,6 +27,13 @@ struct WaitOptions: ParsableArguments {
 
 }
 
+/// The `--force` of changes.
+struct ForceOption: ParsableArguments {
+    @Flag(help: "Make the change even if it breaks an expectation.") var force = false
+
+    var query: [(String, String)] { force ? [("force", "true")] : [] }
+}
+
 /// `selvage apply`.
 struct ApplyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
@@ -43,12 +50,16 @@ struct ApplyCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
+    @OptionGroup var forcing: ForceOption
     @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
     @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @Option(help: .init("Take the change back after this time, unless selvage confirm keeps it.", valueName: "seconds"))
+    var confirm: Int?
     @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
 
     func perform() async throws {
-        let plan = try await Plans.ask(client, file, dryRun: dryRun, keep: keep, waiting.query)
+        let plan = try await Plans.ask(
+            client, file, dryRun: dryRun, keep: keep, waiting.query + forcing.query + given(["confirm": confirm]))
         try output.show(plan) { Plans.show(plan) }
         try waiting.report(plan.wait)
     }
@@ -81,7 +92,7 @@ struct GetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "List objects of a kind, or show one.",
         discussion: """
-            Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")) (or in the singular), and nodes.
+            Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")) (or in the singular), nodes, routes, leases and vips.
 
               selvage get ports --tenant acme
               selvage get port acme/web/vm1 -o yaml
@@ -97,6 +108,7 @@ struct GetCommand: ReportingCommand {
 
     func perform() async throws {
         if kind == "node" || kind == "nodes" { return try await ClusterCommand.List.show(name, client, output) }
+        if try await showTable() { return }
         let kind = try Objects.kind(kind)
         var query = stale ? [("stale", "true")] : []
         if let name {
@@ -112,7 +124,7 @@ struct GetCommand: ReportingCommand {
     }
 
     /// Refuses filters with unknown names: an empty list would hide the typing error.
-    private func checkFilters() async throws {
+    func checkFilters() async throws {
         func check(_ option: String, _ name: String?, _ kinds: [ObjectKind]) async throws {
             guard let name else { return }
             for kind in kinds {
@@ -145,22 +157,33 @@ struct DescribeCommand: ReportingCommand {
         let isNode = kind == "node" || kind == "nodes"
         let kind = try Objects.kind(isNode ? "host" : kind)
         let query = stale ? [("stale", "true")] : []
+        let status = kind.naming == .ofDevice ? try await portStatus() : nil
+        let name = status?.port ?? name
         let object = isNode ? try await node() : try await Objects.one(client, kind, name, query)
         // Ports can be listed by the device or the host that they are on.
         let filter = kind.layout == .devices ? "device" : kind.name
         let parts = ObjectKind.all.filter { $0.naming == .ofDevice && ["device", "host"].contains(filter) }
         var whole = object
+        if let status { whole["live"] = try Value(json: Array(JSONEncoder().encode(status))) }
         for part in parts {
             whole[part.plural] = .array(try await Objects.list(client, part, query + [(filter, name)]))
         }
         try output.show(whole) {
             for line in object.yamlLines { print(line) }
+            if let status { output.details(status) }
             for part in parts {
                 let items = whole[part.plural]?.items ?? []
                 print("\(part.plural)\(filter == "host" ? " on it" : ""): \(items.isEmpty ? "none" : "")")
                 if !items.isEmpty { output.table(part, items) }
             }
         }
+    }
+
+    /// `nil` if the node is too old, or lacks the port. The request for the object then tells which.
+    private func portStatus() async throws -> PortAnswer? {
+        do { return try await client.value("GET", "/v1/port-status", query: [("port", name)]) as PortAnswer } catch let
+            refusal as APIRefusal where refusal.status == 404 && PortPath(name) != nil
+        { return nil }
     }
 
     private func node() async throws -> Value {
@@ -176,13 +199,14 @@ struct DeleteCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
+    @OptionGroup var forcing: ForceOption
     @Argument(help: "The kind.") var kind: String
     @Argument(help: "The object.") var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
 
     func perform() async throws {
         let kind = try Objects.kind(kind)
-        let query = waiting.query + (cascade ? [("cascade", "true")] : [])
+        let query = waiting.query + forcing.query + (cascade ? [("cascade", "true")] : [])
         let answer: ChangeAnswer = try await client.value(
             "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
         try output.show(answer) {

@@ -2,6 +2,7 @@
 import API
 import Foundation
 import Manifest
+import Reachability
 
 /// Applies a manifest or plans its changes, and prints them.
 enum Plans {
@@ -22,17 +23,38 @@ enum Plans {
 
     static func show(_ plan: PlanAnswer) {
         for line in lines(plan.items) { print(line) }
+        if let impact = plan.impact { show(impact) }
+        for breach in plan.breaches ?? [] { print(breach.text) }
         let counts = ["create", "update", "delete"].map { action in plan.items.count { $0.action == action } }
         if let text = plan.note { note(text) }
         if plan.items.isEmpty { return print("nothing to change, revision \(plan.revision)") }
         let text = "\(counts[0]) to create, \(counts[1]) to change, \(counts[2]) to delete"
         let done = "\(counts[0]) created, \(counts[1]) changed, \(counts[2]) deleted"
         print(plan.applied ? "done: \(done), revision \(plan.revision)" : "plan: \(text)")
+        if let seconds = plan.confirmSeconds {
+            print("it is taken back in \(seconds) s, unless you run: selvage confirm \(plan.revision)")
+        }
+    }
+
+    private static func show(_ impact: Impact) {
+        let most = 20
+        for (verb, openings) in [("opens ", impact.opens), ("closes", impact.closes)] {
+            // Those in use come first.
+            for opening in openings.sorted(by: { $0.connections ?? 0 > $1.connections ?? 0 }).prefix(most) {
+                let cells = opening.cells(most: 3)
+                let open = opening.connections ?? 0
+                print(
+                    "\(verb)  \(cells[0]) -> \(cells[1])  \(cells[2])"
+                        + (open == 0 ? "" : "  (\(open) open connection\(open == 1 ? "" : "s"))"))
+            }
+            if openings.count > most { print("\(verb)  \(openings.count - most) more, which --json lists") }
+        }
+        for gap in impact.gaps { print("incomplete: \(gap)") }
     }
 
     /// One line for each object. A single change is on the same line; several changes follow below.
     static func lines(_ items: [PlanAnswer.Item]) -> [String] {
-        let signs = ["create": "+", "update": "~", "delete": "-"]
+        let signs = ["create": "+", "update": "~", "delete": "-", "event": "*"]
         let kinds = Columns.width(items.map(\.kind), least: 7)
         let names = items.map { $0.name.count }.max() ?? 0
         return items.flatMap { item -> [String] in

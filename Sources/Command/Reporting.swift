@@ -81,3 +81,12 @@ func confirm(_ question: String, _ isSure: Bool) throws {
         throw ExitCode(ExitStatus.failed)
     }
 }
+
+func noteSilent(_ hosts: [String]) {
+    if !hosts.isEmpty { note("no answer from \(hosts.joined(separator: ", ")): what comes in there is missing") }
+}
+
+/// Writes without a buffer. Returns false if that fails, as when the reader of a pipe has ended.
+func writeOut(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) -> Bool {
+    (try? FileHandle(fileDescriptor: descriptor).write(contentsOf: bytes)) != nil
+}

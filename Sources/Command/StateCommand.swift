@@ -8,7 +8,7 @@ struct StateCommand: AsyncParsableCommand {
         commandName: "state", abstract: "Show tracked connections, and how hosts replicate them.",
         discussion: """
             Without a subcommand it lists connections: selvage state :443 lists those with port 443.
-            """, subcommands: [List.self, Peers.self, Diff.self, Rotate.self], defaultSubcommand: List.self)
+            """, subcommands: [List.self, End.self, Peers.self, Diff.self, Rotate.self], defaultSubcommand: List.self)
 }
 
 extension StateCommand {
@@ -26,10 +26,12 @@ extension StateCommand {
         @Argument(help: "Only lines that contain this text: an address, a port such as :443, or a device.")
         var matching: String?
         @OptionGroup var output: OutputOptions
+        @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
 
         func perform() async throws {
             try await node.report(Questions.state, ["matching": matching], output: output) { answers in
-                for (host, answer) in answers {
+                for (host, whole) in answers {
+                    let answer = checks ? whole : whole.withoutHealthChecks
                     let shown = answer.connections.count
                     print(
                         "\(host)  \(answer.count) connection\(answer.count == 1 ? "" : "s")"
@@ -43,10 +45,13 @@ extension StateCommand {
                             })
                     }
                     showTranslations(answer)
+                    if answer.translations?.count != whole.translations?.count {
+                        note("--checks also shows health checks")
+                    }
                 }
                 if let matching, matching.count(where: { $0 == "/" }) == 2 {
                     note(
-                        "connections are listed by address, not by port: selvage get port \(matching) shows its addresses"
+                        "connections are listed by address, not by port: selvage describe port \(matching) shows its own"
                     )
                 }
             }

@@ -107,6 +107,8 @@ public protocol DatapathThread: AnyObject {
     func install(_ flow: borrowing Flow)
     /// Removes a flow, if it exists.
     func remove(_ id: FlowID)
+    /// The counters of one flow; `nil` if it doesn't exist. Unlike ``remove(_:)``, this waits for the datapath.
+    func statistics(of id: FlowID, removing: Bool) -> FlowStatistics?
     /// Applies actions to the packet of the current upcall.
     func execute(_ actions: [Action], on packet: borrowing UpcallPacket)
     /// Applies actions to a packet that was kept or created.

@@ -2,6 +2,7 @@
 import API
 import Diagnosis
 import FoundationEssentials
+import Linux
 import NIOCore
 import NIOPosix
 import Wire

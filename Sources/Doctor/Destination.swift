@@ -144,12 +144,3 @@ extension TunnelFacts {
         encryptedPort = ESP.port(forPeerPort: peerPort)
     }
 }
-
-extension Array where Element: Sendable {
-    /// Transforms all elements at the same time, and keeps their order.
-    package func concurrentMap<Value: Sendable>(_ body: @escaping @Sendable (Element) async -> Value) async -> [Value] {
-        var values: [Value] = []
-        for task in map({ element in Task { await body(element) } }) { values.append(await task.value) }
-        return values
-    }
-}

@@ -59,6 +59,7 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
     package init(_ error: any Error) {
         switch error {
         case let error as APIError: self = error
+        case let error as NameProblem: self.init(error.isAmbiguous ? .invalid : .notFound, [error.problem])
         case let error as MachineError:
             let failure: Outcome.Failure =
                 error.kind == .invalid ? .invalid : error.kind == .notFound ? .notFound : .refused

@@ -12,11 +12,15 @@ package struct Caller: Sendable {
     package var role: AccessRole?
     /// See ``HTTPClient/origin``.
     package var origin: String?
+    /// The node's host, for a caller at its socket.
+    private var host: String?
 
     /// The name that is stored with a change, such as `key deploy (192.0.2.7)`.
-    package var author: String { origin.map { "\(name) (\($0))" } ?? name }
+    package var author: String { origin.map { "\(name) (\($0)\(host.map { " on " + $0 } ?? ""))" } ?? name }
 
-    package init(name: String, role: AccessRole?) { (self.name, self.role) = (name, role) }
+    package init(name: String, role: AccessRole?, host: String? = nil) {
+        (self.name, self.role, self.host) = (name, role, host)
+    }
 
     /// Checks a credential against the cluster's current state.
     package init(_ credential: Credential, _ replica: Replica) throws(APIError) {

@@ -14,7 +14,7 @@ extension ObjectEndpoints {
         return Endpoint(
             method: .post, path: "/v1/\(kind.plural)", id: "create-\(kind.name)", tag: kind.plural,
             summary: "Create a \(kind.name).", access: .known,
-            parameters: [.wait, .waitSeconds] + (kind == Port.kind ? [assign] : []),
+            parameters: [.force, .wait, .waitSeconds] + (kind == Port.kind ? [assign] : []),
             body: .init(type: "application/json", schema: Schemas.object(kind)),
             answers: [.init(status: 201, text: "Created.", schema: Schemas.object(kind))],
             problems: [409, 422, 503], effort: .brief
@@ -42,7 +42,7 @@ extension ObjectEndpoints {
     }
 
     func replace(_ kind: ObjectKind) -> Endpoint {
-        var parameters = kind.parameters + [.ifMatch, .wait, .waitSeconds]
+        var parameters = kind.parameters + [.ifMatch, .force, .wait, .waitSeconds]
         if kind.naming == .ofDevice {
             parameters.append(
                 .query("moves", .boolean, "The machine moves to the other interface: its learned MAC stays known."))
@@ -139,7 +139,7 @@ extension ObjectEndpoints {
             summary: "Take a \(kind.name) away.", access: .known,
             parameters: kind.parameters + [
                 .query("cascade", .boolean, "Also delete dependent objects: ports, and the other ends of links."),
-                .ifMatch, .wait, .waitSeconds,
+                .ifMatch, .force, .wait, .waitSeconds,
             ], answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)],
             problems: [404, 409, 412, 422, 503]
         ) { [node] call in

@@ -1,10 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 import Store
 import Topology
+import Wire
 
 /// The parts of a node that requests for objects use.
 package protocol ReplicatedNode: Sendable {
     var replica: Replica { get }
+    /// Runs a job that may take seconds, on a thread for such jobs.
+    func search<Value: Sendable>(for caller: Caller, _ job: @escaping @Sendable () throws -> Value) async throws
+        -> Value
+    /// The open connections of some devices, as their clients began them.
+    func openConnections(in zones: Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
     /// Waits until every node that the leader can reach has applied a revision, including its flows.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
     /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.

@@ -55,6 +55,10 @@ final class EndedRows: Sendable {
         latest.max(entry.milliseconds, ordering: .relaxed)
     }
 
+    func contains(_ ending: Ending) -> Bool {
+        latest.load(ordering: .relaxed) > 0 && state.withLock { $0.times[ending] != nil }
+    }
+
     var hasUnwritten: Bool { state.withLock { !$0.unwritten.isEmpty } }
 
     func takeUnwritten() -> [Entry] { state.withLock { exchange(&$0.unwritten, with: []) } }
@@ -126,6 +130,15 @@ extension StateTable {
             if let client = ending.address { _ = affinities.forget(.init(client: client, pool: ending.zone), now: now) }
         }
         return Set(gone)
+    }
+
+    /// Whether a connection was ended by command in the last hours.
+    package func wasEnded(_ missed: MissedState) -> Bool {
+        switch missed {
+        case .connection(let tuple, let zone), .translation(let tuple, let zone):
+            ended.contains(Ending(tuple, in: zone))
+        case .fragment: false
+        }
     }
 
     /// Number of ended addresses that were forgotten early, because there were too many.

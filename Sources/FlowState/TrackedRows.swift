@@ -99,7 +99,10 @@ extension TrackedRows {
     ) throws(MalformedBytes) {
         let row = try read(&reader, form, older: older)
         let (client, server) = (row.key.tuple.source, row.reply.source)
-        if ended.refuses(client, server, in: row.key.zone, stamp: row.stamp, age: row.age, now: now) { return }
+        func isEnded(in zone: Tag) -> Bool {
+            ended.refuses(client, server, in: zone, stamp: row.stamp, age: row.age, now: now)
+        }
+        if isEnded(in: row.key.zone) || isEnded(in: Ending(row.key.tuple, in: row.key.zone).zone) { return }
         news.formUnion(merge(row, now: now))
     }
 

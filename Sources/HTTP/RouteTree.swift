@@ -50,5 +50,7 @@ package struct PathParameters: Sendable {
     fileprivate let names: [String]
     package let values: [String]
 
+    package static let none = PathParameters(names: [], values: [])
+
     package subscript(_ name: String) -> String? { names.firstIndex(of: name).map { values[$0] } }
 }

@@ -51,7 +51,7 @@ final class Follower: NodeService {
     /// Schedules the newest topology to be applied.
     func handle(_ event: NodeEvent) {
         switch event {
-        case .topologyChanged: break
+        case .topologyChanged, .capturesChanged: break
         case .standingIn(let lost): standingIn.withLock { $0 = lost }
         case .clusterChanged: return thread.add { [self] in followFormat() }
         default: return
@@ -62,7 +62,8 @@ final class Follower: NodeService {
             let topology = identityFile.topology(of: replica.state)
             let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
             agent.apply(
-                topology.withOutside(on: agent.host).withMonitorPorts(from: standingIn.withLock { $0 }, on: agent.host))
+                agent.captures.addingMirrors(to: topology).withOutside(on: agent.host).withMonitorPorts(
+                    from: standingIn.withLock { $0 }, on: agent.host))
             if hasOtherTunnels { events.post(.tunnelsChanged) }
             let ready = progress.withLock { progress in
                 progress.applied = topology.revision

@@ -99,6 +99,7 @@ package final class Node: Sendable {
             PathWatch(context, flowState, keys),
             gateway, machines, ArrivalService(context), CollectorService(context), host, exporter,
             try Housekeeping(context, flowState, server), RemovalWatch(context),
+            CaptureService(context: context), TrialService(context, responder), ExpectationWatch(context, reports),
             AddressService(context), AddressWatch(context),
         ]
         context.events.subscribe(services)

@@ -41,6 +41,8 @@ enum NodeEvent: Sendable {
     case topologyChanged
     /// The agent has applied other hosts or zones.
     case tunnelsChanged
+    /// A capture has begun or ended on this host.
+    case capturesChanged
     /// Leases of port blocks changed.
     case leasesChanged
     /// Nodes or secrets of the cluster changed, or a node restarted.

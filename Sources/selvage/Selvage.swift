@@ -22,8 +22,9 @@ struct Selvage: AsyncParsableCommand {
         subcommands: [FarewellCommand.self, DismantleCommand.self, KeeperCommand.self],
         groupedSubcommands: [
             CommandGroup(name: "Topology", subcommands: Commands.topology),
-            CommandGroup(name: "Why", subcommands: Commands.why),
-            CommandGroup(name: "Running", subcommands: [Commands.cluster, NodeCommand.self, Commands.lab]),
+            CommandGroup(name: "Diagnosis", subcommands: Commands.why),
+            CommandGroup(
+                name: "Running", subcommands: [Commands.cluster, Commands.use, NodeCommand.self, Commands.lab]),
         ])
 
     /// For a node, blocks SIGTERM and SIGINT before the first thread starts. All threads inherit that, so only a thread that waits for

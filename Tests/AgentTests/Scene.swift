@@ -27,6 +27,10 @@ final class NotingThread: DatapathThread {
     func execute(_ actions: [Action], on packet: OwnedPacket) { sent.append((actions, packet.bytes)) }
     /// What flows carried, as the datapath would tell.
     var statistics: [FlowID: FlowStatistics] = [:]
+    func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {
+        defer { if removing { remove(id) } }
+        return installed[id] == nil ? nil : statistics[id]
+    }
     func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
         for (id, carried) in statistics where installed[id] != nil { body(id, carried) }
     }

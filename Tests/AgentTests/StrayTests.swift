@@ -64,7 +64,7 @@ import Wire
         scene.apply(try Self.drawing(vm: "h2"), bound: [Self.vm: PortNumber(1)])
         try arrive(at: scene, sentOn: true)
         #expect(tunnels(scene).isEmpty)
-        #expect(scene.thread.counters.drops[.notHere] == 1)
+        #expect(scene.thread.counts.drops[.notHere] == 1)
     }
 
     @Test(arguments: [false, true])

@@ -207,7 +207,7 @@ def key_author(c):
     equal(Client(c, "n2", issue(c, "ann")).status("POST", "/v1/cluster/keys", {"name": "made", "role": "viewer"}), 201)
     make_key(c, "local")
     authors = {key["name"]: key.get("createdBy") for key in c.get("n3", "/v1/cluster/keys")[1]}
-    equal((authors["made"], authors["local"]), ("certificate ann (127.0.0.1)", "the local operator (uid 0)"))
+    equal((authors["made"], authors["local"]), ("certificate ann (127.0.0.1)", "the local operator (uid 0 on n1)"))
 
 
 # Certificates
@@ -287,7 +287,7 @@ def watch_command(c):
     with subprocess.Popen(["timeout", "20", *command], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as watch:
         line = watch.stdout.readline()
         c.ask("n1", "cluster", "keys", "delete", "cli")
-        assert re.fullmatch(r"\d+  ~ bridge acme/shown  \S+Z  the local operator \(uid 0\)\n", line), line
+        assert re.fullmatch(r"\d+  ~ bridge acme/shown  \S+Z  the local operator \(uid 0 on n1\)\n", line), line
         equal((watch.wait(), "no longer valid" in watch.stderr.read()), (1, True))
 
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FoundationEssentials
+import Manifest
 import Store
 import TLS
 import TestSupport
@@ -45,10 +46,37 @@ import Wire
                     return
                 }
                 guard history.count == Self.changesPerScene else { continue }
+                try await Self.lookAround(acme, site, after: history)
                 try await site.restore(scene)
                 history = []
             }
             #expect(changes > Self.requests / 12, "too few requests are valid to search anything")
+        }
+    }
+
+    /// Asks what can be reached, what was changed, and what an undo would do.
+    private static func lookAround(_ client: Client, _ site: Site, after history: [RequestGenerator.Request])
+        async throws
+    {
+        let paths = [
+            "reach", "reach?from=veiled-vm", "reach?to=veiled-beta/veiled-web", "reach?tenant=veiled-beta",
+            "history?limit=1", "history?name=veiled-vm",
+        ]
+        let undos = [site.topology.revision, site.replica.state.version(of: .host("h1"))?.created ?? 0].map {
+            "history/\($0)/undo?dryRun=true"
+        }
+        for path in paths + undos {
+            let request = RequestGenerator.Request(
+                method: paths.contains(path) ? "GET" : "POST", path: "/v1/" + path, body: "")
+            let answer = await client.send(request.method, request.path, "")
+            let crossing = await disclosure(by: answer, to: request, after: history, client)
+            try #require(crossing == nil, "SELVAGE_SEED=\(SeededRandom.seed), \(path)")
+            let known = ManifestWriter.write(site.topology, tenant: "acme") + history.map(\.body).joined()
+            let words = Set(answer.text.split { !$0.isHexDigit && !".:-".contains($0) }.map(String.init))
+            let shown = ["203.0.113.5", "203.0.113.12", "203.0.113.22", "2001:db8::12"].filter {
+                words.contains($0) && !known.contains($0)
+            }
+            try #require(shown.isEmpty, "SELVAGE_SEED=\(SeededRandom.seed), \(path): \(answer.text)\n\(history)")
         }
     }
 

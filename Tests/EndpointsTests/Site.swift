@@ -74,6 +74,10 @@ final class Site: ReplicatedNode {
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer { WaitAnswer(revision: revision) }
 
     /// Hosts here depend on `eth0`.
+    func search<Found: Sendable>(for caller: Caller, _ job: @escaping @Sendable () throws -> Found) throws -> Found {
+        try job()
+    }
+    func openConnections(in zones: Set<Wire.Tag>) -> [(zone: Wire.Tag, tuple: ConnectionTuple)] { [] }
     func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem] { [] }
     func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String] { [:] }
 
@@ -103,7 +107,8 @@ struct Client: Sendable {
 
     fileprivate init(_ site: Site, _ role: AccessRole?, _ onIdentify: @escaping @Sendable () -> Void) {
         responder = APIResponder(
-            ObjectEndpoints(node: site).all + RuleEndpoints(node: site).all + ChangeEndpoints(node: site).all,
+            ObjectEndpoints(node: site).all + RuleEndpoints(node: site).all + ChangeEndpoints(node: site).all
+                + HistoryEndpoints(node: site).all + [.reach(on: site)],
             foreign: NeutronEndpoints(node: site, isLocal: false).endpoint,
             identify: { _ in
                 onIdentify()

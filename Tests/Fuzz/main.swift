@@ -6,6 +6,7 @@ import FlowTables
 import Glibc
 import Gossip
 import Manifest
+import Simulation
 import TestSupport
 import Topology
 import Wire
@@ -15,7 +16,7 @@ import Wire
 @testable import HostStack
 @testable import Names
 @testable import Netlink
-@testable import Simulation
+@testable import Reachability
 
 @_silgen_name("LLVMFuzzerRunDriver")
 func runDriver(
@@ -73,9 +74,13 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = VXLAN.parse(bytes.bytes)
         fuzzDoctor(Array(bytes))
         fuzzEncryption(Array(bytes))
-    case 2: _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
+    case 2:
+        _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
+        _ = Claim(String(decoding: bytes, as: UTF8.self), in: "t")
     case 3:
         if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes)), file: "fuzz") {
+            _ = ReachAnswer(from: .anything, to: .anything, in: manifest.topology, budget: Budget(probes: 200))
+            for tenant in manifest.tenants { _ = manifest.topology.breaches(of: tenant, budget: Budget(probes: 200)) }
             _ = Fabric(manifest.topology, localHost: "h1")
         }
     case 4:

@@ -6,6 +6,7 @@ import Fields
 import FoundationEssentials
 import Gateway
 import HTTP
+import Linux
 import Store
 import Topology
 import Wire
@@ -44,20 +45,26 @@ package enum Questions {
         [
             "port": "The port where the packet arrives, `tenant/device/port`.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
+            "flow": "`false`: don't look for the installed flow. Only operators see it.",
         ], on: .details
-    ) { try Tracer(agent: $0.agent, node: $0).trace(port: $1["port"] ?? "", packet: $1["packet"] ?? "") }
+    ) {
+        try Tracer(agent: $0.agent, node: $0, findsFlow: $1["flow"] != "false").trace(
+            port: $1["port"] ?? "", packet: $1["packet"] ?? "")
+    }
     static let metrics = NodeQuestion(
         "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops.",
         on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
         answer: { $0.metrics($1.status, daemons: $1.daemons) })
 
     /// Questions whose endpoint is the usual one. ``NodeEndpoints`` adapts those of `trace` and `metrics`.
-    static let plain: [any AnyQuestion] = [status, flows, datapath, state, replication, tunnels, uplinks, rules]
+    static let plain: [any AnyQuestion] = [
+        status.viewable, flows, datapath.viewable, state, replication, tunnels.viewable, uplinks, rules.viewable,
+    ]
 
     /// Answers a question that another node forwarded.
     package static func answer(forwarded bytes: [UInt8], on node: any ReportSource) async throws -> [UInt8] {
         let request = try JSONDecoder().decode([String: [String: String]].self, from: Data(bytes))
-        for question in plain + [trace, metrics] {
+        for question in plain + [trace, metrics, measures, observations, frames, endConnection] {
             if let arguments = request[question.name] { return try await question.response(arguments, on: node) }
         }
         throw StoreRefusal.refused("this version doesn't know that question", "upgrade the node")
@@ -94,13 +101,14 @@ protocol AnyQuestion: Sendable {
     func response(_ arguments: [String: String], on node: any ReportSource) async throws -> [UInt8]
 }
 
-/// A diagnostic question, and how a node answers it. Questions change nothing.
+/// A diagnostic question, and how a node answers it. A repeated question does no harm.
 package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     let name: String
     private let summary: String
     /// Names and descriptions.
     private let parameters: KeyValuePairs<String, String>
     private let lane: ReportThreads.Lane
+    private var isForViewers = false
     /// Awaits what the answer needs, and returns the rest of the work, which may block.
     private let prepare: @Sendable (any ReportSource, [String: String]) async -> @Sendable () throws -> Answer
 
@@ -146,16 +154,25 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
         }
     }
 
+    /// The same, for viewers too.
+    fileprivate var viewable: Self {
+        var question = self
+        question.isForViewers = true
+        return question
+    }
+
     var path: String { "/v1/node/\(name)" }
 
     func endpoint(of node: any NodeInterface) -> Endpoint {
         Endpoint(
-            method: .get, path: path, id: "node-\(name)", tag: "node", summary: summary, access: .operator,
+            method: .get, path: path, id: "node-\(name)", tag: "node", summary: summary,
+            access: isForViewers ? .known : .operator,
             parameters: parameters.map { .query($0.key, .string(), $0.value) }
                 + [.query("host", .string(), "Query the node of this host. Default: this node.")],
             // The answer isn't specified: it is meant for Selvage's own tools and may grow.
-            answers: [.init(status: 200, text: "The answer.", schema: .any)], problems: [404, 502, 503]
+            answers: [.init(status: 200, text: "The answer.", schema: .any)], problems: [403, 404, 502, 503]
         ) { call in
+            try call.mayRead(nil)
             if let host = call.query["host"], host != node.name {
                 return try .json(try await ask(node, call.query, host: host))
             }
@@ -169,6 +186,23 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
             return try read(response: try await node.forward(try request(arguments), to: host))
         }
         return try await answer(arguments, on: node.reports) { $0 }
+    }
+
+    /// Asks all nodes. `silent` has those that are down or too old.
+    func askAll(_ node: any NodeInterface, _ arguments: @escaping @Sendable (_ host: String) -> [String: String?])
+        async throws -> (answers: [(host: String, answer: Answer)], silent: [String])
+    {
+        let others = node.replica.withState { $0.nodes.values.map(\.name) }.filter { $0 != node.name }.sorted()
+        // A question to these would only wait for its timeout.
+        let dead = node.reports.agent.reach().dead
+        async let answers = others.filter { !dead.contains($0) }.concurrentMap { host in
+            (try? await ask(node, arguments(host).compactMapValues(\.self), host: host)).map {
+                (host: host, answer: $0)
+            }
+        }
+        let own = try await ask(node, arguments(node.name).compactMapValues(\.self), host: nil)
+        let all = [(host: node.name, answer: own)] + (await answers).compactMap(\.self)
+        return (all, others.filter { host in !all.contains { $0.host == host } })
     }
 
     // Nodes of all versions send each other `{"NAME": ARGUMENTS}`, and answer `{"NAME": {"_0": ANSWER}}` or

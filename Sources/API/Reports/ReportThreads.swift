@@ -11,14 +11,21 @@ package final class ReportThreads: Sendable {
         case status
         case metrics
         case details
+        /// Searches for operators.
+        case search
+        /// Searches for tenants and viewers, and those of the node itself.
+        case shared
     }
 
     /// Questions in one lane, the one being answered included. More are refused.
     package static let mostInLane = 256
+    /// Searches of one tenant, or of all viewers.
+    private static let mostOfRole = 16
 
     private let threads: [Lane: SerialThread]
     private struct Load {
         var questions: [Lane: Int] = [:]
+        var searches: [AccessRole?: Int] = [:]
         var refused: UInt64 = 0
         var isClosed = false
     }
@@ -49,6 +56,20 @@ package final class ReportThreads: Sendable {
             if load.withLock({ $0.isClosed }) { throw StoreRefusal.stopped("it is shutting down") }
             return try job()
         }
+    }
+
+    /// Runs a job that may take seconds. Nobody else delays those of operators.
+    func search<Value: Sendable>(for role: AccessRole?, _ job: @escaping @Sendable () throws -> Value) async throws
+        -> Value
+    {
+        if role == .operator { return try await run(on: .search, job) }
+        let count = load.withLock { load in
+            load.searches[role, default: 0] += 1
+            return load.searches[role] ?? 0
+        }
+        defer { load.withLock { $0.searches[role] = $0.searches[role].flatMap { $0 > 1 ? $0 - 1 : nil } } }
+        guard count <= Self.mostOfRole else { throw StoreRefusal.busy }
+        return try await run(on: .shared, job)
     }
 
     /// Refuses all questions that haven't begun, and waits for the others. Call it before the packet threads end.

@@ -2,6 +2,7 @@
 import Agent
 import Fabric
 import Simulation
+import Wire
 
 /// Match count of a rule on a host.
 package struct RuleAnswer: Codable, Sendable {
@@ -15,11 +16,20 @@ package struct RuleAnswer: Codable, Sendable {
 
 extension RuleAnswer {
     static func all(_ agent: Agent, matching text: String?) -> [RuleAnswer] {
-        agent.rules().compactMap { report in
-            let name = report.name
+        agent.rules().compactMap { name, amount in
             if let text, !"\(name.list) \(name.rule) \(name.text)".contains(text) { return nil }
             return RuleAnswer(
-                list: name.list, rule: name.rule, text: name.text, packets: report.packets, bytes: report.bytes)
-        }
+                list: name.list, rule: name.rule, text: name.text, packets: amount.packets, bytes: amount.bytes)
+        }.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }
+    }
+}
+
+extension [RuleAnswer] {
+    /// One for each rule, in order.
+    package var summed: [RuleAnswer] {
+        Dictionary(map { ([$0.list, $0.rule, $0.text], $0) }) { a, b in
+            RuleAnswer(
+                list: a.list, rule: a.rule, text: a.text, packets: a.packets &+ b.packets, bytes: a.bytes &+ b.bytes)
+        }.values.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }
     }
 }

@@ -125,14 +125,11 @@ extension StateAnswer {
             return "\(zones[record.zone] ?? "") \(record.tuple)".contains(text)
         }
         let (count, refused) = agent.state.connectionCount
-        func seconds(_ from: UInt64, _ to: UInt64) -> Double { to > from ? Double(to - from) / 1e9 : 0 }
         self.init(
             connections: records.sorted { $0.life.used > $1.life.used }.map { record in
                 .init(
-                    zone: zones[record.zone] ?? "a device that is gone", connection: record.tuple.description,
-                    state: record.life.phase.rawValue, idleSeconds: seconds(record.life.used, now),
-                    ageSeconds: seconds(record.life.created, now),
-                    leftSeconds: seconds(now, agent.state.lifetimes(in: record.zone).expiry(of: record.life)))
+                    record.tuple, record.life, zone: zones[record.zone] ?? "a device that is gone",
+                    agent.state.lifetimes(in: record.zone), now: now)
             }, count: count, refused: refused)
         let shown = agent.state.translations(limit: Self.mostRows) { [zones] record in
             guard let text else { return true }
@@ -159,14 +156,7 @@ extension StateAnswer {
         let ports = Dictionary(
             topology.ports.keys.map { (Wire.Tag.port($0), $0.description) },
             uniquingKeysWith: { first, _ in first })
-        let given = agent.state.givenAddresses.filter { $0.lease.seconds > 1 }
-            .sorted { ($0.bridge.bits, $0.address) < ($1.bridge.bits, $1.address) }
-        let leases = given.map { lease in
-            Lease(
-                bridge: zones[lease.bridge] ?? "a bridge that is gone", address: lease.address.description,
-                port: ports[lease.port] ?? "a port that is gone", isTaken: lease.lease.client != 0,
-                leftSeconds: seconds(now, lease.ends))
-        }
+        let leases = Lease.all(agent) { _ in true }
         let meant = leases.filter { lease in
             text.map { "\(lease.bridge) \(lease.address) \(lease.port)".contains($0) } ?? true
         }
@@ -195,3 +185,33 @@ extension StateAnswer {
         }
     }
 }
+
+extension StateAnswer.Connection {
+    init(_ tuple: ConnectionTuple, _ life: ConnectionLife, zone: String, _ lifetimes: ConnectionLifetimes, now: UInt64)
+    {
+        self.init(
+            zone: zone, connection: tuple.description, state: life.phase.rawValue, idleSeconds: seconds(life.used, now),
+            ageSeconds: seconds(life.created, now), leftSeconds: seconds(now, lifetimes.expiry(of: life)))
+    }
+}
+
+extension StateAnswer.Lease {
+    /// In order of bridge and address.
+    static func all(_ agent: Agent, on isMeant: (DevicePath) -> Bool) -> [Self] {
+        let topology = agent.topology
+        let given = Dictionary(grouping: agent.state.givenAddresses.filter { $0.lease.seconds > 1 }, by: \.bridge)
+        let now = monotonicNanoseconds()
+        return topology.bridges.keys.filter(isMeant).sorted().flatMap { bridge -> [Self] in
+            guard let leases = given[.bridge(bridge)] else { return [] }
+            let ports = Dictionary(topology.ports.ports(of: bridge).map { (Wire.Tag.port($0.path), $0.path) }) { $1 }
+            return leases.sorted { $0.address < $1.address }.map { lease in
+                Self(
+                    bridge: "\(bridge)", address: "\(lease.address)",
+                    port: ports[lease.port]?.description ?? "a port that is gone",
+                    isTaken: lease.lease.client != 0, leftSeconds: seconds(now, lease.ends))
+            }
+        }
+    }
+}
+
+private func seconds(_ from: UInt64, _ to: UInt64) -> Double { to > from ? Double(to - from) / 1e9 : 0 }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
+import Topology
 
 /// Result of a simulated packet.
 package struct TraceAnswer: Codable, Sendable {
@@ -25,4 +27,49 @@ package struct TraceDetour: Codable, Sendable {
     package var port: String
     /// The packet's bytes in hexadecimal.
     package var frame: String
+}
+
+extension TraceAnswer {
+    static let schema: Schema = {
+        let properties: [Schema.Property] = [
+            .init("host", .string(), required: true, "The host that ran the simulation."),
+            .init("revision", .integer(), required: true, "The revision that it forwards by."),
+            .init("steps", Schema(of: [[String]].self), required: true, "Stage, object and text of each step."),
+            .init("verdict", .string(), required: true, "`forward`, `drop: REASON` and others, in words."),
+            .init(
+                "match", Schema(of: [[String]].self), required: true, "The fields that were read, with their values."),
+            .init("flow", .string(), required: true, "The flow for such packets, in words."),
+            .init("egress", Schema(of: [String].self), required: true, "The hosts that it is sent to."),
+            .init("detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from services."),
+        ]
+        return .object(
+            properties + [
+                .init(
+                    "next", .array(.object(properties + [.init("next", .array(.any), "Empty.")])), required: true,
+                    "Their traces.")
+            ])
+    }()
+
+    /// The steps until the packet first leaves a tenant, or another tenant is named.
+    func limited(to tenant: String?) -> TraceAnswer {
+        guard let tenant else { return self }
+        func isForeign(_ word: Substring) -> Bool {
+            let name = word.prefix { $0 != "," && $0 != ":" }
+            return PortPath(name).map { $0.device.tenant != tenant } ?? false
+        }
+        // An operator's mirrors are no business of the tenant.
+        var own = steps.filter { $0[0] != "mirror" }
+        var answer = self
+        answer.steps = own
+        guard
+            let end = own.firstIndex(where: {
+                !$0[1].hasPrefix(tenant + "/") || $0[2].split(separator: " ").contains(where: isForeign)
+            })
+        else { return answer }
+        own.removeSubrange(end...)
+        if own.last?[0] == "arp" { own.removeLast() }
+        return TraceAnswer(
+            host: host, revision: revision, steps: own, verdict: "leaves the tenant", match: [], flow: "not shown",
+            egress: [], detours: [])
+    }
 }

@@ -12,6 +12,8 @@ import Wire
 struct Tracer {
     let agent: Agent
     let node: any ReportSource
+    /// Whether to look for the installed flow, which holds up the packet threads.
+    let findsFlow: Bool
 
     func trace(port portText: String, packet packetText: String) throws(APIError) -> TraceAnswer {
         let topology = agent.topology
@@ -71,7 +73,7 @@ struct Tracer {
     }
 
     private func sourceAddress(of port: Port, for destination: IPAddress) -> IPAddress? {
-        let own = port.addresses.map(\.address).filter { $0.family == destination.family }
+        let own = agent.addresses(of: port).filter { $0.family == destination.family }
         return port.addresses.first { $0.network.contains(destination) }?.address ?? own.first
     }
 
@@ -132,12 +134,14 @@ struct Tracer {
         } else {
             outcome = verdict.packets.isEmpty && verdict.bridgeSegment == nil ? "consumed" : "answered"
         }
-        let installed = agent.flows().first { $0.ingress == path.description && matches($0, key) }
+        let installed = (findsFlow ? agent.flows() : []).first { $0.ingress == path.description && matches($0, key) }
         let flow: String
         if let installed {
             flow =
                 "installed \(seconds(installed.ageNanoseconds)) ago, \(installed.statistics.packets) packets, "
                 + "\(installed.statistics.bytes) bytes" + difference(installed, verdict)
+        } else if !findsFlow {
+            flow = "not shown"
         } else {
             flow =
                 verdict.isCacheable
@@ -150,7 +154,7 @@ struct Tracer {
             host: agent.host, revision: topology.revision,
             steps: steps, verdict: outcome,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
-            egress: egress(verdict, topology), detours: detours(verdict, frame))
+            egress: egress(verdict), detours: detours(verdict, frame))
     }
 
     /// `nil` unless the packet leaves by a router's way out on this host.
@@ -192,12 +196,12 @@ struct Tracer {
         return true
     }
 
-    private func egress(_ verdict: Verdict, _ topology: Topology) -> [String] {
-        let fabric = Fabric(topology, localHost: agent.host)
+    private func egress(_ verdict: Verdict) -> [String] {
+        let names = agent.fabric.hostNames
         return verdict.outputs.map { output in
             switch output.destination {
             case .local: agent.host
-            case .remote(let host, _): fabric.name(host)
+            case .remote(let host, _): names.dropFirst(Int(host.value)).first ?? "a host that is gone"
             }
         }
     }

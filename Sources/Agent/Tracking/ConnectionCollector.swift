@@ -75,8 +75,8 @@ package final class ConnectionCollector: Sendable {
     }
 
     /// Removes the connections of machines that are gone. Only then may their addresses have other homes.
-    package func end(_ endings: Set<Ending>, homes: AddressHomes, now: UInt64) {
-        defer { view.withLock { $0.homes = homes } }
+    package func end(_ endings: Set<Ending>, homes: AddressHomes?, now: UInt64) {
+        defer { if let homes { view.withLock { $0.homes = homes } } }
         if endings.isEmpty { return }
         let before = view.withLock { $0 }
         let ended = EndingSet(endings)
@@ -84,7 +84,7 @@ package final class ConnectionCollector: Sendable {
             sweep(now) { connection, bridge in
                 let tuple = connection.tuple
                 let zones = before.zones(of: tuple, on: bridge)
-                if zones.contains(where: { ended.ends(tuple.source, tuple.destination, in: $0) }) {
+                if zones.contains(where: { ended.ends(tuple, in: $0) }) {
                     tracker.remove(connection)
                 }
             }

@@ -242,6 +242,19 @@ final class KernelControl {
         }
     }
 
+    func statistics(of id: FlowID, removing: Bool) throws -> FlowStatistics {
+        // With NLM_F_ECHO, a deletion answers like OVS_FLOW_CMD_GET.
+        var message = message(families.flow, removing ? OVS.FlowCommand.delete.rawValue : 3, flags: 8)
+        message.attribute(9, bytes: withUnsafeBytes(of: (id.high, id.low)) { Array($0) })
+        message.attribute(10, UInt32(7))
+        var found: FlowID?
+        var statistics = FlowStatistics()
+        try socket.request(&message, "read a flow's counters") { reader in
+            reader.forEachAttribute(from: 8) { KernelControl.read($0, $1, &found, &statistics) }
+        }
+        return statistics
+    }
+
     private static func read(
         _ type: UInt16, _ value: UnsafeRawBufferPointer, _ id: inout FlowID?, _ statistics: inout FlowStatistics
     ) {

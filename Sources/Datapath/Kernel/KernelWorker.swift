@@ -325,6 +325,16 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         }
     }
 
+    func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {
+        send()
+        var statistics: FlowStatistics?
+        DroppedErrors.unlessGone("packets of a flow aren't counted") {
+            statistics = try control.statistics(of: id, removing: removing)
+        }
+        if removing, statistics == nil { remove(id) }
+        return statistics
+    }
+
     func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
         send()
         DroppedErrors.unlessGone("flows in use may be taken for idle") { try control.forEachFlow(body) }

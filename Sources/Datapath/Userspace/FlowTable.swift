@@ -170,6 +170,8 @@ final class FlowTable {
         insert(pointer, index)
     }
 
+    func flow(_ id: FlowID) -> FlowPointer? { byID[id.folded].map(FlowTable.pointer) }
+
     func remove(_ id: FlowID) {
         guard let flow = byID[id.folded].map(FlowTable.pointer) else { return }
         byID[id.folded] = nil

@@ -353,13 +353,20 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     }
 
     func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
-        table.forEach { flow in
-            var statistics = FlowStatistics()
-            statistics.packets = flow.pointee.packets
-            statistics.bytes = flow.pointee.bytes
-            statistics.usedNanoseconds = flow.pointee.used
-            statistics.tcpFlags = flow.pointee.tcpFlags
-            body(flow.pointee.id, statistics)
-        }
+        table.forEach { body($0.pointee.id, Self.statistics(of: $0)) }
+    }
+
+    func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {
+        defer { if removing { table.remove(id) } }
+        return table.flow(id).map(Self.statistics)
+    }
+
+    private static func statistics(of flow: UnsafeMutablePointer<FlowEntry>) -> FlowStatistics {
+        var statistics = FlowStatistics()
+        statistics.packets = flow.pointee.packets
+        statistics.bytes = flow.pointee.bytes
+        statistics.usedNanoseconds = flow.pointee.used
+        statistics.tcpFlags = flow.pointee.tcpFlags
+        return statistics
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Reachability
 import Store
 import Topology
 
@@ -6,7 +7,7 @@ import Topology
 ///
 /// Every object that is read or written through a draft is pinned: the log applies the change only if the object still
 /// has the revision that was seen. So a check holds at the moment when the change takes effect.
-package struct Draft {
+package struct Draft: Sendable {
     /// The state that the change is planned from.
     package let state: ClusterState
     /// Conditions of the client. Unlike pins, they aren't renewed when they fail.
@@ -15,7 +16,7 @@ package struct Draft {
     package var isDryRun = false
     package private(set) var operations: [Transaction.Operation] = []
     /// The objects as the change leaves them; `nil` for deleted ones.
-    private(set) var changed: [ObjectKey: TopologyObject?] = [:]
+    package private(set) var changed: [ObjectKey: TopologyObject?] = [:]
     /// The ports of ``changed`` that are linked or belong to routers, by device. These are few.
     private var changedLinks: [DevicePath: Set<PortPath>] = [:]
     private var pinned: Set<ObjectKey> = []
@@ -23,6 +24,14 @@ package struct Draft {
     var examined = 0
     /// Bounds that must hold after the change.
     var bounds: [Transaction.Precondition] = []
+    /// Whether the planner has validated the result, as the reader of a whole manifest does.
+    package var isValidated = false
+    /// Whether it restores objects as they were, with their authors.
+    var isUndo = false
+    /// Set by a review: the topology after the change, unless the log will refuse that.
+    package internal(set) var outcome: Topology?
+    /// The expectations that the change breaks, or makes undecidable.
+    package internal(set) var breaches: [Breach] = []
 
     package init(_ state: ClusterState) { self.state = state }
 

@@ -72,10 +72,11 @@ extension Replica {
     ///   - author: see ``Caller/author``; `nil` for the node itself.
     ///   - vet: a check that needs other nodes.
     ///   - plan: runs once for each attempt, so it must have no effects but on the draft.
+    ///   - review: a long check of the last plan.
     package func write<Result>(
         by author: String? = nil, from freshness: Freshness = .caughtUp,
         vet: (HostDemands) async -> [Problem] = { _ in [] },
-        _ plan: (inout Draft) throws -> Result
+        _ plan: (inout Draft) throws -> Result, review: () async throws -> Void = {}
     ) async -> WriteOutcome<Result> {
         do {
             switch freshness {
@@ -87,6 +88,7 @@ extension Replica {
             for attempt in 0..<Replica.attempts {
                 let change = try PlannedChange(from: state, plan)
                 if let rejected, rejected.operations == change.operations { return .refused(rejected.refusal) }
+                try await review()
                 if !change.demands.isEmpty, case let problems = await vet(change.demands), !problems.isEmpty {
                     return .refused(.rejected(.invalid, problems))
                 }

@@ -7,16 +7,27 @@ import Topology
 extension ReplicatedNode {
     /// Writes objects that a client has sent, if the client may. The checks look at the change as a whole, so they are the
     /// same for single objects, transactions and manifests.
+    ///
+    /// - Parameter reviewed: sees the draft of a dry run, or one that was tested against expectations.
     package func write<Result>(
-        for call: Call, from freshness: Freshness = .caughtUp, _ plan: (inout Draft) throws -> Result
+        for call: Call, from freshness: Freshness = .caughtUp, _ plan: (inout Draft) throws -> Result,
+        reviewed: (Draft) -> Void = { _ in }
     ) async throws -> (result: Result, revision: UInt64) {
         var changed: [ObjectKey: TopologyObject?] = [:]
+        var unreviewed: Draft?
         let outcome = await replica.write(by: call.caller.author, from: freshness, vet: problems) { draft in
             try call.confirmCaller()
             let result = try plan(&draft)
             try draft.check(for: call)
+            draft.signExpectations(by: call.caller)
+            if draft.isDryRun || !draft.expectingTenants.isEmpty && call.caller.name != Topology.cluster {
+                unreviewed = draft
+            }
             changed = draft.changed
             return result
+        } review: {
+            guard let draft = unreviewed.take() else { return }
+            reviewed(try await search(for: call.caller) { try draft.reviewed(for: call) })
         }
         if case .refused(.rejected(.invalid, let problems)) = outcome, let tenant = call.caller.tenant {
             throw APIError(.invalid, replica.state.topology.problems(problems, of: changed, asSeenBy: tenant))

@@ -8,6 +8,7 @@ import Endpoints
 import FoundationEssentials
 import Founding
 import Gossip
+import Linux
 import Store
 import Synchronization
 import Wire

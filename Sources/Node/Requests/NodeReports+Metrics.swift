@@ -83,7 +83,7 @@ extension NodeReports {
         let counts = PacketCounts(agent, try? agent.datapath.statistics())
         counts.write(to: &text)
         text.counter(
-            "selvage_packets_dropped_total", "Packets that the simulation dropped, by reason.",
+            "selvage_packets_dropped_total", "Packets that were dropped, by reason.",
             counts.threads.drops.sorted { $0.key.rawValue < $1.key.rawValue }.map {
                 .init($0.value, ("reason", $0.key.rawValue))
             })
@@ -114,9 +114,9 @@ extension NodeReports {
         // Add up all texts that a rule has had: a counter must not fall when the rule is changed.
         var rules: [[String]: (packets: UInt64, bytes: UInt64)] = [:]
         for report in agent.rules() {
-            let before = rules[[report.name.list, report.name.rule]] ?? (0, 0)
-            rules[[report.name.list, report.name.rule]] = (
-                before.packets &+ report.packets, before.bytes &+ report.bytes
+            let before = rules[[report.key.list, report.key.rule]] ?? (0, 0)
+            rules[[report.key.list, report.key.rule]] = (
+                before.packets &+ report.value.packets, before.bytes &+ report.value.bytes
             )
         }
         let told = rules.sorted { $0.key.lexicographicallyPrecedes($1.key) }.prefix(Self.mostRuleMetrics)

@@ -33,6 +33,10 @@ final class MemoryDatapath: DatapathThread {
     func remove(_ id: FlowID) { entries.removeAll { $0.flow.id == id } }
     func execute(_ actions: [Action], on packet: borrowing UpcallPacket) { run(actions, packet.owned()) }
     func execute(_ actions: [Action], on packet: OwnedPacket) { run(actions, packet) }
+    func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {
+        defer { if removing { remove(id) } }
+        return entries.first { $0.flow.id == id }?.statistics
+    }
     func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
         for entry in entries { body(entry.flow.id, entry.statistics) }
     }

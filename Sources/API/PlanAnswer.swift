@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
+import Reachability
+import Store
+import Topology
+
+/// The changes that a manifest causes.
+package struct PlanAnswer: Codable, Sendable {
+    /// The change to one object.
+    package struct Item: Codable, Sendable {
+        /// `create`, `update` or `delete`.
+        package var action: String
+        package var kind: String
+        package var name: String
+        /// The differences as text.
+        package var changes: [String]
+    }
+    package var items: [Item]
+    /// The topology revision after the change; the current one in a dry run.
+    package var revision: UInt64
+    package var applied: Bool
+    /// The nodes' progress, if the request waited.
+    package var wait: WaitAnswer?
+    /// Describes ignored parts of the manifest.
+    package var note: String?
+    /// Only in a dry run.
+    package var impact: Impact?
+    /// The expectations that it breaks.
+    package var breaches: [Breach]?
+    /// Set if it is taken back unless confirmed.
+    package var confirmSeconds: UInt32?
+}
+
+extension PlanAnswer {
+    /// Makes a change, or tries it if the call is a dry run.
+    init(for call: Call, on node: any ReplicatedNode, _ plan: (inout Draft) throws -> (items: [Item], note: String?))
+        async throws
+    {
+        let isDryRun = try call.flag("dryRun") || call.flag("dry-run")
+        var breaches: [Breach] = []
+        var tried: (keys: [ObjectKey], before: Topology, after: Topology)?
+        let written = try await node.write(for: call, from: .confirmed) { draft in
+            draft.isDryRun = isDryRun
+            return try plan(&draft)
+        } reviewed: { draft in
+            breaches = draft.breaches
+            if isDryRun, call.query["lab"] != "true" {
+                tried = draft.outcome.map { (Array(draft.changed.keys), draft.topology, $0) }
+            }
+        }
+        self.init(
+            items: written.result.items, revision: written.revision, applied: !isDryRun, note: written.result.note,
+            breaches: breaches.isEmpty ? nil : breaches)
+        if let tried, !items.isEmpty {
+            impact = try await node.search(for: call.caller) {
+                Impact(
+                    of: tried.keys, from: tried.before, to: tried.after, viewer: call.caller.tenant,
+                    connections: node.openConnections)
+            }
+        }
+        if isDryRun { return }
+        if call.query["confirm"] != nil {
+            confirmSeconds = node.replica.withState { $0.trials[written.revision]?.seconds }
+        }
+        // Even if the plan has no zone: the manifest may repeat a word that isn't in force yet.
+        wait = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: call.caller.tenant == nil)
+    }
+}

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
+import Fields
+import Reachability
+import Store
+import Topology
+
+extension Endpoint {
+    static func reach(on node: any ReplicatedNode) -> Endpoint {
+        let form = "a port, a bridge, `group NAME`, an address, a network or `outside`. Default: all."
+        return .typed(
+            .get, "/v1/reach", id: "reach", "All connections that can be opened.",
+            [
+                .query("from", .string(), "Clients: \(form)"), .query("to", .string(), "Servers: \(form)"), .tenant,
+                .stale,
+            ]
+        ) { call in
+            let topology = try await node.state(for: call).topology
+            let tenant = try call.tenant
+            return try await node.search(for: call.caller) {
+                let ends = try ["from", "to"].map {
+                    try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
+                }
+                return ReachAnswer(from: ends[0], to: ends[1], in: topology, tenant: tenant, viewer: call.caller.tenant)
+            }
+        }
+    }
+}

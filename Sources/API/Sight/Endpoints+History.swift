@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
+import Fields
+import HTTP
+import Store
+import Topology
+
+/// A change in the history.
+package struct HistoryAnswer: Codable, Sendable {
+    package var revision: UInt64
+    /// RFC 3339.
+    package var time: String
+    package var who: String
+    /// The caller's address, or its user and host.
+    package var origin: String?
+    package var isAutomatic: Bool
+    /// Set while it waits for a confirmation.
+    package var confirmSeconds: UInt32?
+    /// The first of them. Keys, certificates, tokens and nodes have the action `event`.
+    package var items: [PlanAnswer.Item]
+    package var count: Int
+}
+
+/// Endpoints for the changes of the past.
+struct HistoryEndpoints {
+    let node: any ReplicatedNode
+
+    var all: [Endpoint] { [list, undo, confirm] }
+
+    private static let mostItems = 200
+    private static let credentials = ["key", "certificate", "token"]
+    private static let revision = Endpoint.Parameter(
+        name: "revision", place: .path, schema: .integer(1...Int.max), text: "The change.")
+
+    private var list: Endpoint {
+        .typed(
+            .get, "/v1/history", id: "history", "Who changed what, latest first.",
+            [
+                .query(
+                    "kind", .string(values: ObjectKind.all.map(\.name) + Self.credentials + ["node"]),
+                    "Only changes of this kind."),
+                .query("name", .string(), "Only those whose name is this, or ends so."), .tenant,
+                .query("all", .boolean, "Include what nodes and plugins did by themselves. Default: only with `name`."),
+                .query("before", .integer(1...Int.max), "Only earlier revisions."),
+                .query("limit", .integer(1...1000), "Default: 20."), .stale,
+            ]
+        ) { [node] call in
+            let state = try await node.state(for: call)
+            _ = try call.tenant
+            guard state.format >= ChangeLog.format else {
+                throw StoreRefusal.refused("the cluster keeps no history yet", "selvage cluster upgrade begins it")
+            }
+            let before = UInt64(try call.number("before", 1...Int.max) ?? .max)
+            let limit = try call.number("limit", 1...1000) ?? 20
+            let wantsAll = try call.flag("all") || call.query["name"] != nil
+            return try await node.search(for: call.caller) {
+                var found: [HistoryAnswer] = []
+                for revision in state.changeLog.revisions.reversed() where revision < before && found.count < limit {
+                    guard let record = state.changeLog[revision], wantsAll || !record.isAutomatic,
+                        let answer = try Self.answer(record, state, call)
+                    else { continue }
+                    found.append(answer)
+                }
+                return found
+            }
+        }
+    }
+
+    private static func answer(_ record: ChangeRecord, _ state: ClusterState, _ call: Call) throws -> HistoryAnswer? {
+        let tenant = try call.tenant
+        func isMeant(_ kind: String, _ name: String) -> Bool {
+            call.query["kind"] ?? kind == kind && call.query["name"].map { ("/" + name).hasSuffix("/" + $0) } ?? true
+        }
+        let changes = try record.changes { (tenant == nil || $0.tenant == tenant) && isMeant($0.kind.name, $0.name) }
+        let events = record.events.filter {
+            tenant == nil && isMeant($0.kind, $0.name)
+                && (call.caller.role == .operator || !credentials.contains($0.kind))
+        }
+        if changes.isEmpty, events.isEmpty { return nil }
+        // A tenant learns only the names of its own keys and certificates.
+        let roles =
+            state.keys.values.filter { record.who == "key \($0.name)" }.map(\.role.description)
+            + state.clients.values.filter { record.who == "certificate \($0.name)" }.map(\.role)
+        let isKnown =
+            call.caller.tenant == nil || record.who == Topology.cluster
+            || Set(roles) == [call.caller.role?.description ?? ""]
+        return HistoryAnswer(
+            revision: record.revision, time: rfc3339(record.time), who: isKnown ? record.who : "somebody else",
+            origin: isKnown ? record.origin : nil,
+            isAutomatic: record.isAutomatic, confirmSeconds: state.trials[record.revision]?.seconds,
+            items: events.map { .init(action: "event", kind: $0.kind, name: $0.name, changes: [$0.text]) }
+                + changes.prefix(mostItems).map(PlanAnswer.Item.init),
+            count: events.count + changes.count)
+    }
+
+    private var undo: Endpoint {
+        Endpoint(
+            method: .post, path: "/v1/history/{revision}/undo", id: "undo", tag: "changes",
+            summary: "Make the inverse of a change, unless its objects were changed again.", access: .known,
+            parameters: [
+                Self.revision, .query("dryRun", .boolean, "Show the changes without applying them."), .force, .wait,
+                .waitSeconds,
+            ],
+            answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
+            problems: [404, 409, 422, 503], effort: .long
+        ) { [node] call in
+            let revision = try Self.revision(in: call)
+            return try .json(
+                try await PlanAnswer(for: call, on: node) {
+                    (try $0.undo(revision, for: call).map(PlanAnswer.Item.init), nil)
+                })
+        }
+    }
+
+    private var confirm: Endpoint {
+        .typed(
+            .post, "/v1/history/{revision}/confirm", id: "confirm", "Keep a change that was applied with `confirm`.",
+            [Self.revision]
+        ) { [node] call in
+            let revision = try Self.revision(in: call)
+            try call.mayWrite(call.caller.tenant)
+            _ = try await node.write(for: call, from: .confirmed) { draft in
+                guard let trial = draft.state.trials[revision],
+                    call.caller.tenant == nil || trial.tenant == call.caller.tenant
+                else {
+                    throw APIError(.notFound, [Trial.absence(at: revision)])
+                }
+                draft.add(.endTrial(revision))
+            }
+            return Confirmation(revision: revision)
+        }
+    }
+
+    private struct Confirmation: Codable { var revision: UInt64 }
+
+    private static func revision(in call: Call) throws(APIError) -> UInt64 {
+        guard let revision = UInt64(call.part("revision")) else { throw .badRequest("revision isn't a number") }
+        return revision
+    }
+}
+
+extension PlanAnswer.Item {
+    fileprivate init(_ change: ObjectChange) {
+        self.init(
+            action: change.action.rawValue, kind: change.key.kind.name, name: change.key.name, changes: change.lines)
+    }
+}

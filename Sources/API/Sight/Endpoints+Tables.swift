@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Endpoints
+import Fabric
+import Fields
+import FlowState
+import Store
+import Topology
+import Wire
+
+/// The first rows of a table.
+package struct TableAnswer<Item: Codable & Sendable>: Codable, Sendable {
+    package var items: [Item]
+    /// Of all rows.
+    package var count: Int
+}
+
+/// A route that a router uses.
+package struct RouteAnswer: Codable, Sendable {
+    package var router: String
+    package var to: String
+    package var from: String?
+    /// Gateways, `blackhole`, `reject` or `hosts`.
+    package var via: [String] = []
+    package var port: String?
+    /// `connected`, `static`, `outside` or `learned`.
+    package var origin: String
+    package var weight: UInt32?
+}
+
+/// A virtual address, and the members behind it.
+package struct VirtualAnswer: Codable, Sendable {
+    /// A member as the router sees it.
+    package struct Member: Codable, Sendable {
+        package var name: String
+        package var state: String
+        package var health: String
+        package var reason: String?
+        package var connections: Int
+    }
+    package var router: String
+    /// `hosts` for a published pool.
+    package var address: String
+    package var `protocol`: String
+    package var ports: [String]
+    package var pool: String
+    package var members: [Member]
+}
+
+/// Endpoints for tables that are parts of objects, or learned. Every node has them whole.
+struct TableEndpoints {
+    let node: any NodeInterface
+
+    private static let mostRows = 10_000
+
+    var all: [Endpoint] {
+        [
+            table("routes", "The routes of routers, also learned ones.") { node, isMeant in
+                let topology = node.replica.state.topology
+                let learned = Dictionary(grouping: node.agent.state.allRoutes, by: \.key.port)
+                return Self.routers(topology, isMeant).flatMap { Self.routes(of: $0, in: topology, learned) }
+            },
+            table("leases", "The addresses that DHCP has leased.") { StateAnswer.Lease.all($0.agent, on: $1) },
+            table("vips", "Virtual addresses, with the health of their members.") { node, isMeant in
+                Self.routers(node.replica.state.topology, isMeant).flatMap { Self.virtualAddresses(of: $0, node) }
+            },
+        ]
+    }
+
+    private func table<Item: Codable & Sendable>(
+        _ name: String, _ summary: String,
+        _ rows: @escaping @Sendable (any ReportSource, (DevicePath) -> Bool) -> [Item]
+    ) -> Endpoint {
+        .typed(
+            .get, "/v1/\(name)", id: "list-\(name)", summary,
+            [.tenant, .query("device", .string(), "Only those of this `tenant/device`.")]
+        ) { [node] call in
+            let (tenant, device) = (try call.tenant, call.query["device"])
+            return try await node.search(for: call.caller) {
+                let all = rows(node.reports) {
+                    tenant ?? $0.tenant == $0.tenant && [nil, $0.name, "\($0)"].contains(device)
+                }
+                return TableAnswer(items: Array(all.prefix(Self.mostRows)), count: all.count)
+            }
+        }
+    }
+
+    private static func routers(_ topology: Topology, _ isMeant: (DevicePath) -> Bool) -> [Router] {
+        topology.routers.values.filter { isMeant($0.path) }.sorted { $0.path < $1.path }
+    }
+
+    private static func routes(
+        of router: Router, in topology: Topology, _ learned: [Tag: [(key: RouteKey, route: UplinkRoute)]]
+    ) -> [RouteAnswer] {
+        let name = "\(router.path)"
+        let ports = topology.ports(of: router.path).filter { !$0.isMonitor }
+        var rows = ports.flatMap { port in
+            port.addresses.map {
+                RouteAnswer(router: name, to: "\($0.network)", port: port.path.name, origin: "connected")
+            }
+        }
+        for route in router.routes {
+            var row = RouteAnswer(
+                router: name, to: "\(route.destination)", from: route.source?.description, origin: "static",
+                weight: UInt32(route.weight))
+            switch route.nextHop {
+            case .gateway(let address, let port):
+                row.via = ["\(address)"]
+                row.port = (port ?? ports.first { $0.addresses.contains { $0.network.contains(address) } }?.path)?.name
+            case .port(let port): row.port = port.name
+            case .blackhole: row.via = ["blackhole"]
+            case .reject: row.via = ["reject"]
+            }
+            rows.append(row)
+        }
+        if router.outside == .hosts {
+            rows += Transit.families.map {
+                RouteAnswer(router: name, to: "\(Prefix.all($0))", via: ["hosts"], origin: "outside")
+            }
+        }
+        for port in ports {
+            rows += (learned[.port(port.path)] ?? []).sorted { $0.key.prefix < $1.key.prefix }.map { key, route in
+                RouteAnswer(
+                    router: name, to: "\(key.prefix)", via: route.gateways.map(\.description), port: port.path.name,
+                    origin: "learned", weight: route.metric)
+            }
+        }
+        return rows
+    }
+
+    private static func virtualAddresses(of router: Router, _ node: any ReportSource) -> [VirtualAnswer] {
+        let virtual = router.translation.virtual.map { ("\($0.address)", $0.ipProtocol, $0.ports.sorted(), $0.pool) }
+        let published = router.publications.compactMap { one in
+            one.pool.map { (one.address?.description ?? "hosts", one.transport.number, [one.ports], $0) }
+        }
+        return (virtual + published).map { address, ipProtocol, ports, name in
+            let path = DevicePath(tenant: router.path.tenant, name: name)
+            let members = zip(node.replica.state.topology.pools[path]?.members ?? [], node.members(of: "\(path)"))
+                .compactMap { member, answer in
+                    answer.views.first { $0.router == "\(router.path)" }.map {
+                        VirtualAnswer.Member(
+                            name: member.name, state: member.state.rawValue, health: $0.health, reason: $0.reason,
+                            connections: $0.connections)
+                    }
+                }
+            return VirtualAnswer(
+                router: "\(router.path)", address: address, protocol: IPProtocol.name(of: ipProtocol),
+                ports: ports.map(\.description), pool: "\(path)", members: members)
+        }
+    }
+}

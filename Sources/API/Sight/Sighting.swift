@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Fabric
+import Linux
+import Simulation
+import Topology
+import Wire
+
+/// Like packets that hosts have seen.
+package struct Sighting: Codable, Sendable {
+    /// What the packets have in common. Absent fields differ, or aren't the caller's to see.
+    package struct Packets: Codable, Sendable, Hashable {
+        /// The host where they came in.
+        package var host: String?
+        package var from: String?
+        /// The port that they left by, or were dropped at.
+        package var to: String?
+        package var source: String?
+        package var destination: String?
+        package var `protocol`: String?
+        package var port: UInt16?
+        /// `passed` or `dropped`.
+        package var verdict: String
+        package var reason: String?
+        package var rule: String?
+        /// Whether a flood left no room for their addresses.
+        package var isSummary: Bool
+    }
+
+    /// In the view `live`: the same for as long as the sums grow.
+    package var id: String?
+    package var what: Packets
+    /// Milliseconds since the Unix epoch.
+    package var first: UInt64
+    package var last: UInt64
+    package var amount: Amount
+}
+
+/// The traffic of the last minutes.
+package struct ObserveAnswer: Codable, Sendable {
+    /// Oldest first; in the view `top`, those with the most bytes first.
+    package var items: [Sighting]
+    /// Packets for which the hosts or this answer had no room.
+    package var leftOut: UInt64
+    /// Hosts that didn't answer.
+    package var silent: [String] = []
+}
+
+extension Questions {
+    static let observations = NodeQuestion(
+        "observations", "",
+        ["filter": "", "dropped": "", "checks": "", "seconds": "", "view": "", "tenant": "", "viewer": ""], on: .details
+    ) { ObserveAnswer($0.agent, $1) }
+}
+
+extension ObserveAnswer {
+    private static let mostItems = 2000
+
+    fileprivate init(_ agent: Agent, _ query: [String: String]) {
+        let (now, wall) = (monotonicNanoseconds(), wallMilliseconds())
+        let since = now - min(now, UInt64(UInt16(query["seconds"] ?? "") ?? UInt16(TrafficLog.seconds)) * 1_000_000_000)
+        func time(_ moment: UInt64) -> UInt64 { wall &- (now - min(now, moment)) / 1_000_000 }
+        let (tenant, view, filter) = (
+            query["tenant"], query["view"],
+            SightingFilter(query["filter"] ?? "", in: agent.topology, of: query["tenant"])
+        )
+        self.init(items: [], leftOut: 0)
+        for (thread, log) in agent.trafficLogs().enumerated() {
+            leftOut &+= log.leftOut(since: since, of: tenant.map(Tag.tenant))
+            for entry in log.entries(since: since) {
+                let ends = [entry.fate.from, entry.fate.to].compactMap(\.self)
+                guard view == "top" || !entry.pattern.isOngoing, query["dropped"] != "true" || entry.fate.drop != nil,
+                    query["checks"] == "true" || !ends.contains(where: \.isMonitor),
+                    ends.contains(where: { tenant ?? $0.device.tenant == $0.device.tenant }),
+                    case let what = Sighting.Packets(entry, on: agent.host, for: query["viewer"]), filter.accepts(what)
+                else { continue }
+                let id =
+                    view == "live"
+                    ? String(stableHash("\(agent.host) \(thread) \(entry.serial) \(entry.first)"), radix: 16) : nil
+                items.append(
+                    Sighting(id: id, what: what, first: time(entry.first), last: time(entry.last), amount: entry.amount)
+                )
+            }
+        }
+        condense(view: view)
+    }
+
+    /// Sums up like items, sorts them, and keeps to the limit.
+    mutating func condense(view: String?) {
+        for (place, item) in items.enumerated() where view == "top" {
+            items[place].what = .init(
+                from: item.what.from, to: item.what.to, verdict: item.what.verdict, isSummary: false)
+        }
+        if view != "live" {
+            items = Array(
+                Dictionary(items.map { ($0.what, $0) }) { a, b in
+                    Sighting(
+                        what: a.what, first: min(a.first, b.first), last: max(a.last, b.last),
+                        amount: a.amount + b.amount)
+                }.values)
+        }
+        items.sort { view == "top" ? $0.amount.bytes > $1.amount.bytes : $0.last > $1.last }
+        leftOut = items.dropFirst(Self.mostItems).reduce(leftOut) { $0 &+ $1.amount.packets }
+        items = Array(items.prefix(Self.mostItems))
+        if view != "top" { items.reverse() }
+    }
+}
+
+extension Sighting.Packets {
+    fileprivate init(_ entry: TrafficLog.Entry, on host: String, for viewer: String?) {
+        let (fate, pattern) = (entry.fate, entry.pattern)
+        func name(_ path: PortPath?) -> String? { path.map { $0.isOutside ? "\($0.device)/outside" : "\($0)" } }
+        self.init(
+            host: host, from: name(fate.from), to: name(fate.to), source: pattern.source?.description,
+            destination: pattern.destination?.description,
+            protocol: pattern.ipProtocol.map(IPProtocol.name) ?? pattern.etherType.map(EtherType.name),
+            port: pattern.port,
+            verdict: fate.drop == nil ? "passed" : "dropped", reason: fate.drop?.rawValue,
+            rule: fate.decidingRule?.words, isSummary: pattern.isSummary)
+        guard let viewer else { return }
+        if fate.decidingRule?.tenant != viewer { rule = nil }
+        if fate.from?.device.tenant != viewer {
+            // The log has the addresses as the sender wrote them.
+            self.host = nil
+            from = nil
+            destination = nil
+            if fate.isSourceTranslated { source = nil }
+        }
+        if fate.to?.device.tenant ?? viewer != viewer {
+            to = nil
+            if reason != nil { reason = DropReason.abroad }
+        }
+    }
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Linux
+import Simulation
+import Topology
+import Wire
+
+extension Agent {
+    /// Ends a connection in a tenant's devices, with the other forms that translations give it. Returns false if this host
+    /// doesn't know it.
+    @available(*, noasync)
+    package func end(_ tuple: ConnectionTuple, of tenant: String) -> Bool {
+        let routers = topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router)
+        let bridges = topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
+        var forms: Set = [tuple, tuple.reversed]
+        var unseen = Array(forms)
+        var endings: Set<Ending> = []
+        while let form = unseen.popLast() {
+            for zone in routers {
+                guard let match = state.translation(form, zone: zone) else { continue }
+                endings.formUnion([match.original, match.reply].map { Ending($0, in: zone) })
+                unseen += [match.original, match.reply].flatMap { [$0, $0.reversed] }.filter {
+                    forms.insert($0).inserted
+                }
+            }
+            for zone in routers + bridges where state.connection(form, zone: zone, flags: 0) != nil {
+                endings.insert(Ending(form, in: zone))
+            }
+        }
+        collector?.end(endings, homes: nil, now: monotonicNanoseconds())
+        stateChanged(state.end(endings, now: monotonicNanoseconds()))
+        return !endings.isEmpty
+    }
+}
+
+extension PacketThread {
+    /// Resets a segment of a connection that was ended. Rules might let it begin the connection again.
+    func refuseIfEnded(_ packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
+        let key = packet.key
+        guard key.ipProtocol == IPProtocol.tcp,
+            key.tcpFlags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack,
+            simulator.verdict.missed.contains(where: state.wasEnded)
+        else { return }
+        simulator.refuse(.connectionEnded)
+        let acknowledgement = Int(packet.layout.transport) + 8
+        guard !key.hasVLAN, packet.bytes.count >= acknowledgement + 4, let number = epoch.number(of: port),
+            mayAnswer(port)
+        else { return }
+        let reset = Frame.tcp(
+            etherSource: key.etherDestination, etherDestination: key.etherSource, source: key.ipDestination,
+            destination: key.ipSource,
+            sourcePort: key.destinationPort, destinationPort: key.sourcePort,
+            sequence: UInt32(bigEndian: packet.bytes.loadUnaligned(fromByteOffset: acknowledgement, as: UInt32.self)),
+            flags: UInt8(TCPFlags.rst))
+        thread.execute([.output(number)], on: OwnedPacket(bytes: reset))
+    }
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowTables
+import Simulation
+import Topology
+import Wire
+
+/// How the packets of a flow are counted.
+struct FlowAccount {
+    var tally: Tally
+    /// See ``TrafficPattern/isOngoing``.
+    var isOngoing: Bool
+}
+
+/// Counts every packet once: at its upcall, or by the counters of its flow. These are read each second, and before the
+/// flow ends or gets another fate.
+extension PacketThread {
+    /// The account of the last simulation; `nil` if another flow or host counts its packets.
+    func account(for key: FlowKey, _ mask: FlowMask) -> FlowAccount? {
+        var from: PortIndex?
+        if case .exterior(let port)? = epoch.ingress(key.inPort) { from = port }
+        if from == nil, simulator.verdict.drop == nil || key.tunnelID == UInt64(TunnelKeys.probe) { return nil }
+        if simulator.verdict.tracking.first?.step == .lookUp { return nil }
+        let isTranslated = simulator.isSourceTranslated
+        let hasState = !simulator.verdict.connections.isEmpty || !simulator.verdict.translations.isEmpty
+        let continues =
+            key.tcpFlags & mask.bits.tcpFlags & TCPFlags.ack != 0 || hasState && !simulator.verdict.beginsConnection
+        return FlowAccount(
+            tally: counts.tally(of: simulator.verdict, from: from, isSourceTranslated: isTranslated, epoch.fabric),
+            isOngoing: simulator.verdict.drop == nil && continues)
+    }
+
+    /// Counts the packet that was simulated last.
+    func countPacket(_ key: FlowKey, length: Int) {
+        guard let account = account(for: key, .exact) else { return }
+        add(Amount(packets: 1, bytes: UInt64(length)), to: account, key, .exact)
+    }
+
+    func readStatistics(_ thread: any DatapathThread) {
+        let began = clock()
+        thread.forEachFlow(take)
+        nextReading = began &+ (clock() &- began) * AgentLimits.expiryShare
+    }
+
+    /// Reads the counters for a report, unless that would take too much of the thread's time.
+    func refreshCounts(_ thread: any DatapathThread) { if now >= nextReading { readStatistics(thread) } }
+
+    /// Counts what a flow carried since it was last read.
+    func settle(_ id: FlowID, removing: Bool, _ thread: any DatapathThread) {
+        if let statistics = thread.statistics(of: id, removing: removing) { take(id, statistics) }
+    }
+
+    /// Leaves out what a flow carried before this run.
+    func startCounting(_ id: FlowID, at statistics: FlowStatistics) {
+        flows.setStatistics(statistics, of: id)
+        _ = counted?.claim(Amount(packets: statistics.packets, bytes: statistics.bytes), of: id, hasRestarted: true)
+    }
+
+    private func take(_ id: FlowID, _ statistics: FlowStatistics) {
+        guard let (slot, before) = flows.setStatistics(statistics, of: id), statistics != before else { return }
+        let record = flows[slot]
+        guard let account = record.account else { return }
+        let hasRestarted = statistics.packets < before.packets || statistics.bytes < before.bytes
+        var more = Amount(packets: statistics.packets, bytes: statistics.bytes)
+        if let counted {
+            more = counted.claim(more, of: id, hasRestarted: hasRestarted)
+        } else if !hasRestarted {
+            more = Amount(packets: more.packets - before.packets, bytes: more.bytes - before.bytes)
+        }
+        if more.packets > 0 { add(more, to: account, record.sample, flows.mask(of: record)) }
+    }
+
+    private func add(_ amount: Amount, to account: FlowAccount, _ key: FlowKey, _ mask: FlowMask) {
+        account.tally.add(amount)
+        let fate = account.tally.fate
+        guard let sender = account.tally.sender, Self.isWorthLogging(key, fate.drop) else { return }
+        trafficLog.add(amount, TrafficPattern(key, mask, isOngoing: account.isOngoing), fate, from: sender, now: now)
+    }
+
+    /// Machines send ARP and multicasts all the time. These matter only if their sender is at fault.
+    private static func isWorthLogging(_ key: FlowKey, _ drop: DropReason?) -> Bool {
+        switch drop {
+        case .consumed?: false
+        case .spoofedMAC?, .spoofedAddress?, .rogueServer?, .portDisabled?, .bridgeDisabled?, .vlanNotAllowed?: true
+        default: !key.etherDestination.isGroup && (drop != nil || key.etherType != EtherType.arp)
+        }
+    }
+}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Foundation
+import Linux
+
+/// `selvage capture`.
+struct CaptureCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "capture", abstract: "Write the frames that pass a port as pcapng.",
+        discussion: """
+            Any port on any host will do, also those of routers and links.
+
+              selvage capture acme/web/vm1 | tcpdump -nlr -
+              selvage capture acme/gw/web -w link.pcapng --seconds 60
+            """)
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @Argument(help: "The port.") var port: String
+    @Option(name: .shortAndLong, help: "The file. Default: standard output.") var write = "-"
+    @Option(name: .shortAndLong, help: "End after so many frames.") var count: Int?
+    @Option(help: "End after this time.") var seconds: Int?
+
+    func perform() async throws {
+        if write == "-", isatty(STDOUT_FILENO) == 1 {
+            throw Complaint("a capture isn't text: add -w FILE, or | tcpdump -nlr -", ExitStatus.usage)
+        }
+        // Not one node after the other: a second stream would overwrite the first.
+        let node = try await client.ask { node in
+            _ = try await node.call("GET", "/healthz")
+            return node
+        }
+        var response = APIClient.Response(status: 0, headers: [:], body: [])
+        var file = STDOUT_FILENO
+        for try await part in node.stream(
+            "GET", "/v1/capture", query: given(["port": port, "count": count, "seconds": seconds]))
+        {
+            switch part {
+            case .head(let status, let headers):
+                response.status = status
+                guard status == 200 else { continue }
+                if write != "-" { file = open(write, O_WRONLY | O_CREAT | O_TRUNC, 0o600) }
+                if file < 0 { throw SystemError(errno, "write \(write)") }
+                note("capturing at \(headers["selvage-port"] ?? port); frames beyond 20 Mbit/s are left out")
+                noteSilent([headers["selvage-silent"] ?? ""].filter { !$0.isEmpty })
+            case .body(let bytes) where response.status != 200: response.body += bytes
+            case .body(let bytes):
+                if writeOut(bytes, to: file) { continue }
+                if errno == EPIPE { return }
+                throw SystemError(errno, "write the capture")
+            }
+        }
+        if response.status != 200 { throw APIClient.refusal(response) }
+    }
+}

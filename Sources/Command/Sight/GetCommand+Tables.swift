@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+
+extension GetCommand {
+    /// Lists routes, leases or virtual addresses. Returns false for other kinds.
+    func showTable() async throws -> Bool {
+        switch kind {
+        case "route", "routes":
+            try await show("routes", ["ROUTER", "TO", "FROM", "VIA", "PORT", "ORIGIN", "WEIGHT"]) {
+                (route: RouteAnswer) in
+                [
+                    [
+                        route.router, route.to, route.from ?? "", route.via.joined(separator: ", "), route.port ?? "",
+                        route.origin, route.weight?.description ?? "",
+                    ]
+                ]
+            }
+        case "lease", "leases":
+            try await show("leases", ["BRIDGE", "ADDRESS", "PORT", "LEFT"]) { (lease: StateAnswer.Lease) in
+                [
+                    [
+                        lease.bridge, lease.address, lease.isTaken ? lease.port : "blocked: another device has it",
+                        "\(Int(lease.leftSeconds)) s",
+                    ]
+                ]
+            }
+        case "vip", "vips":
+            try await show(
+                "vips", ["ROUTER", "ADDRESS", "SERVICE", "POOL", "MEMBER", "STATE", "HEALTH", "CONNECTIONS", "REASON"]
+            ) { (vip: VirtualAnswer) in
+                let start = [vip.router, vip.address, "\(vip.protocol) \(vip.ports.joined(separator: ", "))", vip.pool]
+                return vip.members.isEmpty
+                    ? [start + ["none", "", "", "", ""]]
+                    : vip.members.map { start + [$0.name, $0.state, $0.health, "\($0.connections)", $0.reason ?? ""] }
+            }
+        default: return false
+        }
+        return true
+    }
+
+    private func show<Item: Codable & Sendable>(_ table: String, _ header: [String], _ rows: (Item) -> [[String]])
+        async throws
+    {
+        if host != nil { throw Complaint("--host is for ports: all hosts have the same \(table)", ExitStatus.usage) }
+        var filtered = self
+        filtered.device = name ?? device
+        let answer: TableAnswer<Item> = try await client.value(
+            "GET", "/v1/\(table)", query: given(["tenant": tenant, "device": filtered.device]))
+        if answer.items.isEmpty, filtered.device?.contains("/") != false { try await filtered.checkFilters() }
+        try output.show(answer.items) { output.table(header, answer.items.flatMap(rows), none: "no \(table)") }
+        if answer.count > answer.items.count {
+            note("\(answer.count - answer.items.count) more were left out: use --tenant or --device")
+        }
+    }
+}

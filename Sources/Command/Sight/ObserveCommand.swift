@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Foundation
+import Wire
+
+/// `selvage observe`.
+struct ObserveCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "observe", abstract: "Show connections and drops on all hosts, with the rule that decided.",
+        discussion: """
+            Hosts keep the last five minutes. All words of the filter must fit.
+
+              selvage observe acme/db --dropped
+              selvage observe vm1 tcp 5432 -f
+              selvage observe --top
+            """)
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "Tenants, devices, ports, addresses, networks, protocols, port numbers, hosts.") var filter:
+        [String] = []
+    @Flag(help: "Only dropped packets.") var dropped = false
+    @Flag(name: .shortAndLong, help: "Show what comes from now on.") var follow = false
+    @Flag(help: "List pairs of ports by their bytes.") var top = false
+    @Flag(help: "Include health checks.") var checks = false
+    @Option(help: "Only what was seen in the last so many seconds.") var seconds = 300
+
+    /// The time that each question of `--follow` looks back.
+    private static let overlapSeconds = 3
+
+    func validate() throws { if follow, top { throw ValidationError("--top can't be followed") } }
+
+    func perform() async throws {
+        if follow { return try await followLive() }
+        let answer = try await ask(top ? "top" : "list", seconds)
+        try output.show(answer) {
+            let none =
+                "nothing \(dropped ? "was dropped" : "was seen") in the last \(seconds) s\(filter.isEmpty ? "" : " that fits the filter")"
+            guard top else {
+                return output.table(
+                    ["LAST", "FROM", "TO", "WHAT", "PACKETS", "HOST", "VERDICT", "BECAUSE"],
+                    answer.items.map(Self.cells), none: none)
+            }
+            let rows = answer.items.map {
+                [
+                    $0.what.from ?? "outside", $0.what.to == $0.what.from ? "its own port" : $0.what.to ?? "elsewhere",
+                    $0.what.verdict, "\($0.amount.packets)",
+                    "\($0.amount.bytes)",
+                ]
+            }
+            output.table(["FROM", "TO", "VERDICT", "PACKETS", "BYTES"], rows, none: none)
+        }
+        if answer.leftOut > 0 { note("\(answer.leftOut) packets of floods were left out") }
+        noteSilent(answer.silent)
+    }
+
+    private func ask(_ view: String, _ seconds: Int) async throws -> ObserveAnswer {
+        let query = [
+            ("view", view), ("seconds", "\(seconds)"), ("dropped", "\(dropped)"), ("checks", "\(checks)"),
+            ("filter", filter.joined(separator: " ")),
+        ]
+        return try await client.value("GET", "/v1/observe", query: query)
+    }
+
+    private func followLive() async throws {
+        var printed: [String?: (amount: Amount, time: ContinuousClock.Instant)] = [:]
+        var last: ObserveAnswer?
+        while true {
+            let answer = try await ask("live", Self.overlapSeconds)
+            let news = answer.items.compactMap { item -> Sighting? in
+                let before = printed.updateValue((item.amount, .now), forKey: item.id)?.amount ?? Amount()
+                var new = item
+                new.amount = Amount(
+                    packets: item.amount.packets &- before.packets, bytes: item.amount.bytes &- before.bytes)
+                return new.amount.packets > 0 ? new : nil
+            }
+            let lines =
+                output.isTable
+                ? Columns.lines(news.map(Self.cells))
+                : try news.map { String(decoding: try JSONEncoder().encode($0), as: UTF8.self) }
+            guard writeOut(Array(lines.map { $0 + "\n" }.joined().utf8)) else { return }
+            if case let before = last?.leftOut ?? 0, answer.leftOut > before {
+                note("at least \(answer.leftOut - before) packets of floods were left out")
+            }
+            if answer.silent != last?.silent { noteSilent(answer.silent) }
+            last = answer
+            printed = printed.filter { $0.value.time + .seconds(30) > .now }
+            try await Task.sleep(for: .seconds(1))
+        }
+    }
+
+    private static func cells(_ item: Sighting) -> [String] {
+        let what = item.what
+        func words(_ parts: String?...) -> String { parts.compactMap(\.self).joined(separator: " ") }
+        return [
+            String(rfc3339(Int64(item.last / 1000)).dropFirst(11)), words(what.from ?? "outside", what.source),
+            words(what.to == what.from && what.reason != nil ? nil : what.to, what.destination),
+            what.isSummary ? "a flood, summed up" : words(what.protocol, what.port?.description),
+            "x \(item.amount.packets)", what.host ?? "", what.verdict, what.rule ?? what.reason ?? "",
+        ]
+    }
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+import Reachability
+import Store
+import Topology
+
+extension Draft {
+    /// The topology after the change; `nil` if the log will refuse it.
+    private func validOutcome() -> Topology? {
+        var after = topology
+        var keys = Set(changed.keys)
+        for operation in operations {
+            switch operation {
+            case .put(let object):
+                if after.rival(of: object.key) != nil { return nil }
+                after[object.key] = object
+            case .delete(let key, let cascades):
+                for gone in (cascades ? after.cascade(of: key) : []) + [key] {
+                    after[gone] = nil
+                    keys.insert(gone)
+                }
+            default: break
+            }
+        }
+        if isValidated { return after }
+        return after.problems(
+            after: TopologyDifference(keys.map { ObjectChange(key: $0, before: topology[$0], after: after[$0]) })
+        ).isEmpty ? after : nil
+    }
+
+    /// The tenants with expectations of which more changes than machines.
+    var expectingTenants: Set<String> {
+        Set(changed.keys.compactMap(\.tenant)).filter { tenant in
+            let key = Expectations(of: tenant).key
+            return (changed[key] ?? topology[key]) != nil
+                && changed.contains {
+                    $0.key.tenant == tenant
+                        && !ObjectChange(key: $0.key, before: topology[$0.key], after: $0.value).isOfMachine
+                }
+        }
+    }
+
+    mutating func signExpectations(by caller: Caller) {
+        for (key, object) in changed where key.kind == Expectations.kind && !isUndo {
+            guard var own = object?.as(Expectations.self), own.isByTenant != (caller.tenant != nil) else { continue }
+            own.isByTenant.toggle()
+            put(TopologyObject(own))
+        }
+    }
+
+    /// Tests the expectations of the tenants that the change touches. One that was broken before stops nothing.
+    func reviewed(for call: Call) throws(APIError) -> Draft {
+        guard let after = validOutcome() else { return self }
+        var draft = self
+        draft.outcome = after
+        var binding: [Breach] = []
+        for tenant in expectingTenants.sorted() {
+            var found = after.breaches(of: tenant)
+            if !found.isEmpty, case let known = topology.breaches(of: tenant) {
+                found.removeAll { new in
+                    known.contains { $0.expectation == new.expectation && $0.isCertain == new.isCertain }
+                }
+            }
+            draft.breaches += found
+            if call.caller.tenant != nil || after.expectations(of: tenant)?.isByTenant == false {
+                binding += found.filter(\.isCertain)
+            }
+        }
+        guard !binding.isEmpty, !isDryRun, try !call.flag(Endpoint.Parameter.force.name) else { return draft }
+        throw APIError(
+            409, "expectation", "An expectation would break", binding.prefix(20).map(\.text).joined(separator: "; "),
+            problems: binding.prefix(20).map {
+                Problem(
+                    $0.subject, "would break: \($0.evidence)",
+                    remedy: "change the network or the expectation"
+                        + (call.query["lab"] == nil ? ", or pass --force (force=true)" : ""))
+            })
+    }
+}

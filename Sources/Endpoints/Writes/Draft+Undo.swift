@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+import HTTP
+import NIOCore
+import Store
+import Topology
+
+extension Draft {
+    /// Plans the inverse of a revision, and ends its trial.
+    package mutating func undo(_ revision: UInt64, for call: Call) throws -> [ObjectChange] {
+        let name = "revision \(revision)"
+        let all = try state.changeLog[revision]?.changes() ?? []
+        guard let record = state.changeLog[revision],
+            call.caller.tenant == nil || all.contains(where: { $0.key.tenant == call.caller.tenant })
+        else {
+            throw APIError(.notFound, [Problem(name, "isn't in the history", remedy: "selvage history lists what is")])
+        }
+        // Before anything names an object of another tenant.
+        if let tenant = call.caller.tenant, all.contains(where: { $0.key.tenant != tenant }) {
+            throw APIError(
+                403, "forbidden", "Permission denied", "\(name) changed more than this tenant: ask an operator")
+        }
+        try call.mayWrite(call.caller.tenant ?? all.first?.key.tenant)
+        guard !all.isEmpty, record.events.allSatisfy({ $0.kind == "revision" }) else {
+            throw APIError.invalid(
+                name, "is no change of the topology alone", "use selvage cluster for keys and members")
+        }
+        guard !record.caller.hasPrefix("node "), !all.contains(where: { $0.key.tenant == NeutronResource.tenant })
+        else {
+            throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
+        }
+        let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }
+        let inverses = own.map { $0.inverse(in: topology) }
+        let collisions = zip(own, inverses).filter { $1 == nil }.prefix(20).map { change, _ in
+            Problem(
+                "\(change.key)",
+                state.version(of: change.key).map { "was changed again, last at revision \($0.modified)" }
+                    ?? "was deleted since",
+                remedy: "undo that first: selvage history \(change.key.kind.name) \(change.key.name)")
+        }
+        guard collisions.isEmpty else { throw APIError(.conflict, collisions) }
+        let changes = inverses.compactMap(\.self).filter { $0.before != $0.after }
+        isUndo = true
+        for change in changes where change.after == nil { delete(change.key, cascade: false, for: call.caller) }
+        for case let object? in changes.map(\.after) { put(object) }
+        if !changes.isEmpty || state.trials[revision] != nil { add(.undoes(revision)) }
+        if state.trials[revision] != nil { add(.endTrial(revision)) }
+        return changes
+    }
+}
+
+extension ReplicatedNode {
+    /// Takes back a change that wasn't confirmed in time, with the rights of its author.
+    package func takeBack(_ revision: UInt64, _ trial: Trial) async throws {
+        let caller = Caller(name: Topology.cluster, role: trial.tenant.map(AccessRole.tenant) ?? .operator)
+        let call = Call(caller: caller, path: .none, query: [:], body: ByteBuffer())
+        _ = try await write(for: call) { draft in
+            if draft.state.trials[revision] != nil { _ = try draft.undo(revision, for: call) }
+        }
+    }
+}
