@@ -52,7 +52,7 @@ tests: setup-build
 # By itself, `swift test` builds all again, with flags of its own. As root of a user namespace where we are not root anyway: the
 # conformance suite makes network namespaces.
 unit: tests          ## the tests of the rooms; ONLY=NAME for some. While you work, CONFIG=debug is built again sooner
-	$(if $(filter 0,$(shell id -u)),,unshare --user --map-root-user )$(if $(DEPTH),env SELVAGE_FRAME_SCENES=5000 SELVAGE_REQUESTS=100000 )swift test -c $(CONFIG) --skip-build$(if $(ONLY), --filter $(ONLY))
+	$(if $(filter 0,$(shell id -u)),,unshare --user --map-root-user )$(if $(DEPTH),env SELVAGE_FRAME_SCENES=5000 SELVAGE_TOPOLOGIES=1000 SELVAGE_REQUESTS=100000 )swift test -c $(CONFIG) --skip-build$(if $(ONLY), --filter $(ONLY))
 
 reference:           ## write the tables of docs/manifest.md and docs/counters.md from the declarations
 	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY="ReferenceTests --filter ReportTests"

@@ -23,6 +23,7 @@ from hosts import hosts
 from openvswitch import OpenVSwitch
 from outside import outside
 from ovn import OVN
+from sight import reach
 
 
 class Selvage:
@@ -504,7 +505,8 @@ def guest(options, part, seconds):
 
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
-         "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity}
+         "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
+         "reach": reach}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600)}
 
 

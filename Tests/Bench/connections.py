@@ -119,6 +119,18 @@ def loads(tool):
             finally:
                 scanner.kill()
 
+    def observed(system, turn):
+        """The same while `observe -f` runs."""
+        if system.name != "selvage":
+            return beside_scan(system, turn + 50)
+        command = [system.cluster.binary, "observe", "-f", "--socket", system.cluster.socket("n1")]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as observer:
+            try:
+                return beside_scan(system, turn + 50)
+            finally:
+                assert observer.poll() is None, "observe has ended"
+                observer.kill()
+
     def requests(system, _):
         output = inside(system.machines[0], "wrk", "-t1", "-c32", "-d1", f"http://{SERVER}/")
         return float(re.search(r"Requests/sec: *(\S+)", output)[1]), 0
@@ -126,6 +138,7 @@ def loads(tool):
     return {
         "connections": exchanges(SERVER, 8000),
         "connections.scanned": beside_scan,
+        "connections.observed": observed,
         "connections.snat": exchanges(FAR, 8100),
         "connections.vip": exchanges(VIRTUAL, 8200),
         "connections.http": requests,

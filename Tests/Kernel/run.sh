@@ -33,6 +33,7 @@ run bash labs.sh
 DATAPATH=kernel MOST=100 run bash ../Lab/migrate.sh "$SELVAGE"
 DATAPATH=kernel run bash ../Lab/connections.sh "$SELVAGE"
 DATAPATH=kernel ZONES=no TABLE=own run bash ../Lab/tracking.sh "$SELVAGE"
+DATAPATH=kernel run bash ../Lab/sight.sh "$SELVAGE" traffic
 DATAPATH=kernel run bash ../Lab/frames.sh "$SELVAGE"
 SELVAGE_ENGINE=kernel run "$SELVAGE_TESTS" --testing-library swift-testing --filter ConformanceTests
 run bash restart.sh

@@ -76,6 +76,7 @@ quiet_labs() {
     quiet script "a DHCP server behind a relay" relay.sh
     quiet script "connections as the world sends them" connections.sh
     quiet script "connections that the datapath tracks" tracking.sh
+    quiet script "what operators and tenants see" sight.sh
     quiet script "frames that machines make up" frames.sh
     quiet script "next hops as the world has them" nexthops.sh
     [ -z "$depth" ] || quiet script "a public server under forged connections" forged.sh
