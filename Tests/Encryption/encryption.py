@@ -39,6 +39,8 @@ def in_guests(names):
         play(name, listener, hosts)
         for host in hosts:
             host.run("nft flush ruleset")
+            # The machine remembers the path MTU of the last scene.
+            host.machine.run("ip route flush cache")
 
 
 def in_namespaces(binary, name):

@@ -28,15 +28,18 @@ import Wire
         }
         uplink.announce([try Prefix(parsing: "203.0.113.0/24"), try Prefix(parsing: "2001:db8::/32")])
         try neighbor.start()
+        // On a busy host a route may be reported before its cost is known.
+        func costs() -> [UInt32] {
+            news.withLock { Dictionary($0.map { ($0.prefix, $0.route) }) { $1 }.values.map(\.metric) }
+        }
         // Two are its own, two those of the router.
         func knows(_ count: Int) -> Bool { neighbor.peers.map(\.accepted) == [count, count] }
         let isThere = eventually {
-            news.withLock { $0.count == 2 } && knows(1) && uplink.status().peers.allSatisfy { $0.liveness == "up" }
+            costs() == [1, 1] && knows(1) && uplink.status().peers.allSatisfy { $0.liveness == "up" }
         }
         #expect(isThere, "\(uplink.status()) \(neighbor.peers)")
         news.withLock { news in
             #expect(Set(news.map(\.prefix.description)) == Set(Neighbor.routes))
-            #expect(news.allSatisfy { $0.route.metric == 1 }, "\(news)")
         }
 
         // BFD fails meanwhile.

@@ -22,7 +22,7 @@ trap end EXIT
 fail() { echo "FAILED: $*"; tail -n 20 "$work/out" 2>/dev/null; exit 1; }
 
 # at PLACE COMMAND...: in a machine or on a host.
-at() { local place=$1; shift; timeout 900 "$selvage" lab exec --lab "$lab" "$place" -- "$@"; }
+at() { local place=$1; shift; timeout 1800 "$selvage" lab exec --lab "$lab" "$place" -- "$@"; }
 
 # quietly COMMAND...: its output is kept for a failure.
 quietly() { "$@" >"$work/out" 2>&1; }

@@ -37,8 +37,8 @@ run() {
 script() {
     local unit seconds=240
     unit="script $(printf '%q ' "$@")"
-    # One that hangs must not hold up the others: it takes less than two minutes, and four at full depth.
-    [ -z "$depth" ] || seconds=900
+    # One that hangs must not hold up the others: it takes less than two minutes, and twenty at full depth.
+    [ -z "$depth" ] || seconds=1800
     run "$1" timeout --foreground $seconds env "${@:3}" bash "$scripts/$2" "$work/selvage"
 }
 

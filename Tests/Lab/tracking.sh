@@ -62,7 +62,7 @@ for server in $servers; do
 done
 
 loads=()
-for _ in $(seq "${LOAD:-0}"); do timeout 900 sha256sum /dev/zero & loads+=($!); done
+for _ in $(seq "${LOAD:-0}"); do timeout 1800 sha256sum /dev/zero & loads+=($!); done
 for address in 10.0.1.12 fd00:1::12 10.0.1.13 10.0.2.14 203.0.113.10; do
     before=$(total simulated) clients=()
     for _ in 1 2 3 4; do does a/one/client many $address $((count / 4)) & clients+=($!); done

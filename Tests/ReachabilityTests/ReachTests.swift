@@ -43,19 +43,22 @@ import Wire
         for seed in (0..<Self.topologies).map({ SeededRandom.seed &+ $0 }) {
             var network = RandomNetwork(seed: seed)
             var topology = try draw(network.manifest)
-            func compare(_ what: String, _ rows: [Opening], _ truth: Set<Reached>) throws {
-                let wrong = expand(rows, topology, network).symmetricDifference(truth).first
-                try #require(
+            func compare(_ what: String, _ rows: [Opening], _ truth: Set<Reached>) {
+                // Without ports, a machine's packet to its own floating address can't be told from the answer.
+                let wrong = expand(rows, topology, network).symmetricDifference(truth).first {
+                    $0.client != $0.server || [1, 6, 17].contains($0.ipProtocol)
+                }
+                #expect(
                     wrong == nil,
                     "SELVAGE_SEED=\(seed), \(what), really: \(wrong.map(truth.contains) == true)\n\(network.manifest)")
             }
             let truth = SinglePackets(topology, network).reached
             let answer = ReachAnswer(from: .anything, to: .anything, in: topology, budget: ample)
             #expect(answer.gaps == [])
-            try compare("all", answer.items, truth)
+            compare("all", answer.items, truth)
             let name = "t/b\(seed % 3 + 1)/m1\(seed / 3 % 3 + 1)"
             let one = try topology.party(named: name, of: nil)
-            try compare(
+            compare(
                 "to \(name)", ReachAnswer(from: .anything, to: one, in: topology, budget: ample).items,
                 truth.filter { $0.server == name })
 
@@ -80,8 +83,8 @@ import Wire
                 of: changed.keys.filter { changed[$0] != topology[$0] }, from: topology, to: changed, viewer: nil,
                 budget: ample
             ) { _ in [] }
-            try compare("opens", impact.opens, later.subtracting(truth))
-            try compare("closes", impact.closes, truth.subtracting(later))
+            compare("opens", impact.opens, later.subtracting(truth))
+            compare("closes", impact.closes, truth.subtracting(later))
         }
     }
 
