@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from collections import defaultdict
 from pathlib import Path
 
@@ -115,6 +116,8 @@ def loads(tool):
         command = [sys.executable, SCANNER, "scan", SERVER, CLIENT, "syn", "60000"]
         with subprocess.Popen(["ip", "netns", "exec", system.machines[1], *command]) as scanner:
             try:
+                # The scanner's own start takes a whole processor.
+                time.sleep(0.4)
                 return exchanges(SERVER, 8300)(system, turn)
             finally:
                 scanner.kill()
