@@ -42,8 +42,18 @@ struct Tracer {
         } catch {
             throw .unanswerable(error.description)
         }
+        // These are reserved for documentation (RFC 5737, RFC 3849).
+        let stranger = IPAddress(description.destination.family == .ipv4 ? "198.51.100.200" : "2001:db8:ffff::200")
+        if port.kind == .router, let source = description.source ?? stranger {
+            // The port's MAC and addresses are the router's, and the sender is somebody beyond it.
+            let frame = description.frame(
+                etherSource: description.etherSource ?? Self.strangerMAC(at: port),
+                etherDestination: description.etherDestination ?? port.mac, source: source)
+            return try trace(frame, path, topology)
+        }
         guard let source = description.source ?? sourceAddress(of: port, for: description.destination) else {
-            throw .unanswerable("\(path): the port has no address; add \"from ADDRESS\" to the packet")
+            throw .unanswerable(
+                "\(path): the port has no address of the destination's family; add \"from ADDRESS\" to the packet")
         }
         let frame = description.frame(
             etherSource: description.etherSource ?? port.mac,
@@ -115,7 +125,11 @@ struct Tracer {
                 if !isOnLink { return far.mac }
             }
         }
-        return Port.derivedMAC(for: PortPath(device: port.path.device, name: "unknown"))
+        return Self.strangerMAC(at: port)
+    }
+
+    private static func strangerMAC(at port: Port) -> MACAddress {
+        Port.derivedMAC(for: PortPath(device: port.path.device, name: "unknown"))
     }
 
     private func answer(_ verdict: Verdict, _ frame: [UInt8], _ path: PortPath, _ topology: Topology) -> TraceAnswer {
