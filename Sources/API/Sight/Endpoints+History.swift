@@ -72,6 +72,7 @@ struct HistoryEndpoints {
             call.query["kind"] ?? kind == kind && call.query["name"].map { ("/" + name).hasSuffix("/" + $0) } ?? true
         }
         let changes = try record.changes { (tenant == nil || $0.tenant == tenant) && isMeant($0.kind.name, $0.name) }
+            .filter(\.isVisible)
         let events = record.events.filter {
             tenant == nil && isMeant($0.kind, $0.name)
                 && (call.caller.role == .operator || !credentials.contains($0.kind))
@@ -107,7 +108,7 @@ struct HistoryEndpoints {
             let revision = try Self.revision(in: call)
             return try .json(
                 try await PlanAnswer(for: call, on: node) {
-                    (try $0.undo(revision, for: call).map(PlanAnswer.Item.init), nil)
+                    (try $0.undo(revision, for: call).filter(\.isVisible).map(PlanAnswer.Item.init), nil)
                 })
         }
     }

@@ -5,6 +5,13 @@ import Fields
 extension ObjectChange {
     package var action: Plan.Action { before == nil ? .create : after == nil ? .delete : .update }
 
+    /// False if `apply` has only noted the binding that a manifest has.
+    package var isVisible: Bool {
+        guard let old = before?.as(Port.self), var new = after?.as(Port.self) else { return true }
+        new.appliedBinding = old.appliedBinding
+        return new != old
+    }
+
     /// Whether a machine only starts, moves or stops.
     package var isOfMachine: Bool {
         guard let old = before?.as(Port.self), var new = after?.as(Port.self) else {
