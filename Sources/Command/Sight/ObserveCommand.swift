@@ -19,6 +19,7 @@ struct ObserveCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @Argument(help: "Tenants, devices, ports, addresses, networks, protocols, port numbers, hosts.") var filter:
         [String] = []
+    @Option(help: "Only packets with an end in this tenant.") var tenant: String?
     @Flag(help: "Only dropped packets.") var dropped = false
     @Flag(name: .shortAndLong, help: "Show what comes from now on.") var follow = false
     @Flag(help: "List pairs of ports by their bytes.") var top = false
@@ -59,7 +60,7 @@ struct ObserveCommand: ReportingCommand {
             ("view", view), ("seconds", "\(seconds)"), ("dropped", "\(dropped)"), ("checks", "\(checks)"),
             ("filter", filter.joined(separator: " ")),
         ]
-        return try await client.value("GET", "/v1/observe", query: query)
+        return try await client.value("GET", "/v1/observe", query: query + given(["tenant": tenant]))
     }
 
     private func followLive() async throws {
