@@ -75,6 +75,9 @@ struct ChangeEndpoints {
                 .query(
                     "confirm", .integer(1...86_400),
                     "Take the change back after so many seconds, unless it is confirmed."),
+                .query(
+                    "base", .string(),
+                    "`Selvage-Base` of the export that was edited, or `new`: refuse if the tenant differs by now."),
                 .query("keep", .boolean, "Keep devices and ports that the manifest omits."),
                 .query(
                     "lab", .boolean,
@@ -134,6 +137,9 @@ struct ChangeEndpoints {
         }
         // Even where nothing would change: that answer would confirm a guess about another tenant.
         for tenant in manifest.tenants { try call.mayWrite(tenant) }
+        if let base = call.query["base"] {
+            try ExportBase.check(base, for: manifest.tenants, in: state.topology, call.caller)
+        }
         var tenants = manifest.tenants
         if isLab { tenants.formUnion(state.topology.keys.compactMap(\.tenant)) }
         let plan = Plan(
@@ -209,7 +215,8 @@ struct ChangeEndpoints {
                 includesManaged: try call.flag("managed"))
             return Reply(
                 status: 200, type: "application/yaml",
-                headers: [("Selvage-Revision", "\(state.topology.revision)")],
+                headers: [("Selvage-Revision", "\(state.topology.revision)")]
+                    + (tenant.map { [("Selvage-Base", ExportBase.name(of: text, tenant: $0))] } ?? []),
                 body: .bytes(ByteBuffer(string: text)))
         }
     }
