@@ -14,6 +14,7 @@ extension APIServer {
         all += NodeEndpoints(node: node).all
         all += TrafficEndpoints(node: node).all + TableEndpoints(node: node).all + HistoryEndpoints(node: node).all
         all.append(.reach(on: node))
+        all += OverviewEndpoints(node: node).all
         var own = Endpoint(
             method: .get, path: "/v1/openapi.json", id: "openapi", tag: "node", summary: "This document.",
             access: .open,

@@ -54,13 +54,14 @@ import Wire
         }
     }
 
-    /// Asks what can be reached, what was changed, and what an undo would do.
+    /// Asks what there is, what can be reached, what was changed, and what an undo would do.
     private static func lookAround(_ client: Client, _ site: Site, after history: [RequestGenerator.Request])
         async throws
     {
         let paths = [
             "reach", "reach?from=veiled-vm", "reach?to=veiled-beta/veiled-web", "reach?tenant=veiled-beta",
-            "history?limit=1", "history?name=veiled-vm",
+            "history?limit=1", "history?name=veiled-vm", "map", "map?tenant=veiled-beta", "search?limit=1000",
+            "search?text=veiled-vm", "search?device=veiled-beta/veiled-web",
         ]
         let undos = [site.topology.revision, site.replica.state.version(of: .host("h1"))?.created ?? 0].map {
             "history/\($0)/undo?dryRun=true"

@@ -108,7 +108,8 @@ struct Client: Sendable {
     fileprivate init(_ site: Site, _ role: AccessRole?, _ onIdentify: @escaping @Sendable () -> Void) {
         responder = APIResponder(
             ObjectEndpoints(node: site).all + RuleEndpoints(node: site).all + ChangeEndpoints(node: site).all
-                + HistoryEndpoints(node: site).all + [.reach(on: site)],
+                + HistoryEndpoints(node: site).all + [.reach(on: site)]
+                + MapEndpoints(node: site, run: { try $1(PortFacts()) }).all,
             foreign: NeutronEndpoints(node: site, isLocal: false).endpoint,
             identify: { _ in
                 onIdentify()

@@ -64,7 +64,7 @@ package enum Questions {
     /// Answers a question that another node forwarded.
     package static func answer(forwarded bytes: [UInt8], on node: any ReportSource) async throws -> [UInt8] {
         let request = try JSONDecoder().decode([String: [String: String]].self, from: Data(bytes))
-        for question in plain + [trace, metrics, measures, observations, frames, endConnection] {
+        for question in plain + [trace, metrics, measures, observations, frames, endConnection, summary, series] {
             if let arguments = request[question.name] { return try await question.response(arguments, on: node) }
         }
         throw StoreRefusal.refused("this version doesn't know that question", "upgrade the node")

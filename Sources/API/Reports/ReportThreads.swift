@@ -15,6 +15,8 @@ package final class ReportThreads: Sendable {
         case search
         /// Searches for tenants and viewers, and those of the node itself.
         case shared
+        /// The map and its tables, which must not wait for searches.
+        case lists
     }
 
     /// Questions in one lane, the one being answered included. More are refused.
@@ -58,18 +60,20 @@ package final class ReportThreads: Sendable {
         }
     }
 
-    /// Runs a job that may take seconds. Nobody else delays those of operators.
-    func search<Value: Sendable>(for role: AccessRole?, _ job: @escaping @Sendable () throws -> Value) async throws
+    /// Runs a job that may take seconds. Without a lane, nobody else delays those of operators.
+    func search<Value: Sendable>(
+        for role: AccessRole?, on lane: Lane? = nil, _ job: @escaping @Sendable () throws -> Value
+    ) async throws
         -> Value
     {
-        if role == .operator { return try await run(on: .search, job) }
+        if role == .operator { return try await run(on: lane ?? .search, job) }
         let count = load.withLock { load in
             load.searches[role, default: 0] += 1
             return load.searches[role] ?? 0
         }
         defer { load.withLock { $0.searches[role] = $0.searches[role].flatMap { $0 > 1 ? $0 - 1 : nil } } }
         guard count <= Self.mostOfRole else { throw StoreRefusal.busy }
-        return try await run(on: .shared, job)
+        return try await run(on: lane ?? .shared, job)
     }
 
     /// Refuses all questions that haven't begun, and waits for the others. Call it before the packet threads end.

@@ -184,7 +184,7 @@ struct TrafficEndpoints {
 
 extension Call {
     /// Names of hosts as the caller may see them.
-    fileprivate func visible(_ hosts: [String]) -> [String] {
+    func visible(_ hosts: [String]) -> [String] {
         caller.tenant == nil ? hosts : hosts.prefix(1).map { _ in "a host" }
     }
 }

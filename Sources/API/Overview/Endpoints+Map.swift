@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+import Endpoints
+import Fields
+import HTTP
+import Store
+import Topology
+import Wire
+
+/// Endpoints that list the network briefly. They read this node's state, so they work without a majority.
+struct MapEndpoints {
+    let node: any ReplicatedNode
+    /// Runs a job on a thread that may block.
+    let run: @Sendable (Caller, _ list: @escaping @Sendable (PortFacts) throws -> Reply) async throws -> Reply
+
+    var all: [Endpoint] { [map, search] }
+
+    private var map: Endpoint {
+        list("map", "Routers and bridges, with their links and the states of their ports.", [.tenant]) {
+            call, state, facts in
+            MapAnswer(state, of: try call.tenant, facts)
+        }
+    }
+
+    private var search: Endpoint {
+        let parameters: [Endpoint.Parameter] = [
+            .query("text", .string(), "A part of one of these. Default: all."), .tenant,
+            .query("device", .name(2), "Only ports of this `tenant/device`."),
+            .query("limit", .integer(1...1000), "Default: 20."),
+        ]
+        return list("search", "Ports, devices, groups, chains and pools by name, address or MAC.", parameters) {
+            call, state, facts in
+            ObjectSearch(String((call.query["text"] ?? "").prefix(256)), in: state.topology, facts)
+                .rows(
+                    of: try call.tenant, device: call.query["device"].flatMap { DevicePath($0) },
+                    limit: try call.number("limit", 1...1000) ?? 20)
+        }
+    }
+
+    private func list<Result: Codable & Sendable>(
+        _ name: String, _ summary: String, _ parameters: [Endpoint.Parameter],
+        _ answer: @escaping @Sendable (Call, ClusterState, PortFacts) throws -> Result
+    ) -> Endpoint {
+        Endpoint(
+            method: .get, path: "/v1/\(name)", id: name, tag: "insight", summary: summary, access: .known,
+            parameters: parameters,
+            answers: [.init(status: 200, text: "The answer.", schema: Schema(of: Result.self))], problems: [403, 503]
+        ) { [self] call in
+            try await run(call.caller) { try .json(try answer(call, node.replica.state, $0)) }
+        }
+    }
+}
