@@ -76,6 +76,9 @@ let package = Package(
         .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
 
+        // ... and the files of the console's page, which the C preprocessor embeds.
+        .target(name: "CConsole", exclude: ["Page"], cSettings: strictC),
+
         // Floor 1: words of the wire, and the kernel's doors.
         room("Wire"),
         room("Fields", ["Wire"], compact),
@@ -127,6 +130,14 @@ let package = Package(
         room("Manifest", ["Wire", "Fields", "Topology", .product(name: "Yams", package: "Yams")], small),
         // ... and which ports and addresses machines get when they start.
         room("Machines", ["Wire", "Fields", "Topology"], small),
+
+        // ... and how a browser gets the console.
+        room(
+            "Console",
+            [
+                "CConsole", "HTTP", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+            ], small),
 
         // Floor 4: what happens to a packet; what packets left behind, on all hosts.
         room(
@@ -186,7 +197,7 @@ let package = Package(
             [
                 "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
                 "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP", "Endpoints", "Diagnosis", "Encryption", "Reachability",
+                "HTTP", "Endpoints", "Diagnosis", "Encryption", "Reachability", "Console",
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ], small),
@@ -242,9 +253,10 @@ let package = Package(
             "Command",
             [
                 "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding",
-                "Lab", "Diagnosis", "Doctor", "Reachability",
-                "Machines",
-                "Gateway", "Linux", "Netlink",
+                "Lab", "Diagnosis", "Doctor", "Reachability", "Machines", "Gateway", "Linux", "Netlink", "HTTP",
+                "Console",
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ], small),
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Console
 import Endpoints
 import Fields
 import HTTP
@@ -7,13 +8,14 @@ import NIOHTTP1
 import Neutron
 import Store
 
-/// Protocols that others specified. They have their own paths and errors, and aren't in the OpenAPI document.
+/// The console's files, and protocols that others specified. They have their own paths and errors, and aren't in the OpenAPI document.
 struct ForeignEndpoints {
     let node: any NodeInterface
     /// Docker's calls concern this host's interfaces, so only the Unix socket has them.
     let isLocal: Bool
 
     func endpoint(for head: HTTPRequestHead, _ target: RequestTarget) -> Endpoint? {
+        if let file = ConsoleFiles.reply(to: head.method, target.path) { return Endpoint(.open, .brief) { _ in file } }
         if isLocal, head.method == .POST,
             ["/Plugin.", "/NetworkDriver.", "/IpamDriver."].contains(where: target.path.hasPrefix)
         {

@@ -14,7 +14,8 @@ package enum Commands {
         TopologyCommand.self,
     ]
     package static let why: [any ParsableCommand.Type] = [
-        ObserveCommand.self, CaptureCommand.self, ReachCommand.self, TraceCommand.self, FlowsCommand.self,
+        ConsoleCommand.self, ObserveCommand.self, CaptureCommand.self, ReachCommand.self, TraceCommand.self,
+        FlowsCommand.self,
         StateCommand.self, RulesCommand.self, DatapathCommand.self,
         TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self,
     ]

@@ -84,7 +84,8 @@ enum LabPrinter {
         print(
             """
 
-            Try:  selvage lab exec\(name) \(first) -- ping \(address)
+            Try:  selvage console\(name)
+                  selvage lab exec\(name) \(first) -- ping \(address)
                   selvage trace\(name) \(first) 'icmp to \(address)'
                   selvage flows\(name)
                   selvage lab down\(name)

@@ -25,7 +25,7 @@ extension Reply {
             body: .bytes(ByteBuffer(bytes: try encoder.encode(value))))
     }
 
-    static func error(_ error: APIError) -> Reply {
+    package static func error(_ error: APIError) -> Reply {
         // Messages quote the request, which may be huge.
         func short(_ text: String, _ limit: Int = 2000) -> Value {
             .string(

@@ -10,7 +10,7 @@ import TLS
 /// Finds the endpoint of a request and checks the caller's access. Each failure becomes a problem report (RFC 9457).
 package final class APIResponder: Responder {
     /// Maximum size of a request's body, in bytes.
-    static let bodyLimit = 8 << 20
+    package static let bodyLimit = 8 << 20
     /// The same for endpoints without authentication.
     static let openBodyLimit = 64 << 10
 
@@ -84,6 +84,12 @@ package final class APIResponder: Responder {
         // Open endpoints don't authenticate, so that a stale key can't fail there.
         let access = route.endpoint.access
         var caller = access == .open ? Caller(name: "you", role: nil) : try identify(credential)
+        // A browser presents its certificate for the requests of any site, unlike a key.
+        if access != .open, case .client = credential,
+            head.headers.first(name: "sec-fetch-site")?.hasSuffix("-site") == true
+        {
+            throw APIError(403, "forbidden", "Permission denied", "the page of another site made this request")
+        }
         caller.origin = origin
         switch access {
         case .open: break

@@ -74,6 +74,9 @@ package final class HTTPServer: Sendable {
         }
     }
 
+    /// The TCP port, which the system chooses if the place has 0.
+    package var port: Int? { listener.localAddress?.port }
+
     static var headerLimits: NIOHTTPDecoderLimitConfiguration {
         var limits = NIOHTTPDecoderLimitConfiguration()
         (limits.maxHeaderFieldSize, limits.maxHeaderListSize, limits.maxHeaderFieldCount) = (16 << 10, 32 << 10, 100)

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+// The parts of the API's answers that the page reads. /v1/openapi.json has them whole.
+
+type Query = Record<string, string | number | boolean | undefined>;
+type Amount = { packets: number; bytes: number };
+type Table<Item> = { items: Item[]; count: number };
+type Problem = { object: string; reason: string; remedy: string };
+type Session = { who: string; role: string; cluster: string; node?: string; revision: number; hasLeader: boolean };
+
+type Trouble = { hosts: string[]; tenant?: string; port?: string; cause: string; remedy?: string; isWarning: boolean };
+type HostRow = {
+    name: string;
+    datapath: string;
+    ports: number;
+    tunnels: number;
+    encryptedTunnels: number;
+    unreached: string[];
+};
+type UplinkRow = { port: string; host: string; peer?: string; state: string; accepted: number; announced: number };
+type Overview = { problems: Trouble[]; count: number; hosts: HostRow[]; uplinks: UplinkRow[] };
+type Cluster = {
+    leader?: string;
+    failureTolerance: number;
+    nodes: { name: string; role: string; isLeader: boolean; version: string }[];
+};
+type Virtual = {
+    address: string;
+    protocol: string;
+    ports: string[];
+    pool: string;
+    members: { state: string; health: string }[];
+};
+type Series = { stepSeconds: number; passed: Amount[]; dropped: Amount[]; leftOut: number; silent: string[] };
+
+type SearchRow = { kind: string; name: string; addresses: string[]; groups: string[]; host?: string; state?: string };
+type Device = {
+    name: string;
+    kind: string;
+    isEnabled: boolean;
+    subnets: string[];
+    links: string[];
+    exits: string[];
+    addresses: string[];
+    hasNAT: boolean;
+    groups: string[];
+    states: { state: string; count: number }[];
+    machines: SearchRow[];
+};
+type Trace = { steps: string[][]; verdict: string; next: Trace[] };
+type Packets = {
+    from?: string;
+    to?: string;
+    source?: string;
+    destination?: string;
+    protocol?: string;
+    port?: number;
+    verdict: string;
+    reason?: string;
+    rule?: string;
+    isSummary: boolean;
+};
+type Sighting = { what: Packets; first: number; last: number; amount: Amount };
+type PortStatus = {
+    state: string;
+    problem?: string;
+    counts: { direction: string; reason?: string; rule?: string; amount: Amount }[];
+    leases: { address: string }[];
+    names: string[];
+    connections: { connection: string; state: string }[];
+    silent: string[];
+};
+type RuleCount = { list: string; rule: string; text: string; packets: number };
+type RouteRow = { to: string; from?: string; via: string[]; port?: string; origin: string };
+
+type End = { kind: string; names: string[]; count: number; addresses: string[] };
+type Opening = {
+    from: End;
+    to: End;
+    services: string[];
+    family?: string;
+    sourcePort?: number;
+    rules: string[];
+    connections?: number;
+};
+type PlanItem = { action: string; kind: string; name: string; changes: string[] };
+type Plan = {
+    items: PlanItem[];
+    revision: number;
+    note?: string;
+    impact?: { opens: Opening[]; closes: Opening[]; gaps: string[] };
+    breaches?: { expectation: string; evidence: string; isCertain: boolean }[];
+};
+type Change = {
+    revision: number;
+    time: string;
+    who: string;
+    origin?: string;
+    isAutomatic: boolean;
+    confirmSeconds?: number;
+    items: PlanItem[];
+    count: number;
+};
+
+type Rule = { id: string; match?: Record<string, string[]>; action?: string };
+type Member = { address: string; port?: number; state: string; weight: number };
+type MemberStatus = { member: Member; views: { health: string; reason?: string; connections: number }[] };
+/** An object of any kind. */
+type Stored = {
+    name: string;
+    revision: number;
+    enabled?: boolean;
+    addresses?: string[];
+    mac?: string;
+    host?: string;
+    interface?: string;
+    peer?: string;
+    owner?: string;
+    security?: string[];
+    inbound?: string;
+    outbound?: string;
+    subnets?: string[];
+    mtu?: number;
+    in?: Rule[];
+    out?: Rule[];
+    rules?: Rule[];
+    nat?: Rule[];
+    floating?: { address: string; target: string }[];
+    algorithm?: string;
+    members?: Member[];
+};
+
+type Collection = "ports" | "bridges" | "routers" | "security-groups" | "chains" | "pools";
+/** The answers to GET, by their path below /v1. */
+type Answers = {
+    overview: Overview;
+    cluster: Cluster;
+    vips: Table<Virtual>;
+    routes: Table<RouteRow>;
+    traffic: Series;
+    tenants: { items: { name: string }[] };
+    map: { devices: Device[]; count: number };
+    search: Table<SearchRow>;
+    "node/trace": Trace;
+    observe: { items: Sighting[]; leftOut: number; silent: string[] };
+    "port-status": PortStatus;
+    "rule-counts": { items: RuleCount[]; silent: string[] };
+    reach: { items: Opening[]; gaps: string[] };
+    history: Change[];
+};
+type Answer<Path> = Path extends keyof Answers ? Answers[Path]
+    : Path extends `pools/${string}/members` ? MemberStatus[]
+    : Path extends `history/${number}/undo` ? Plan
+    : Stored;

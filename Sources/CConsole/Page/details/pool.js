@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+// The members of a pool.
+import { change } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { live } from "../core/live.js";
+import { counted } from "../core/words.js";
+import { command, facts, hint, loaded, small, state } from "../parts/basics.js";
+import { action } from "../parts/controls.js";
+
+/** @param {Member} member */
+function nameOf({ address, port }) {
+    return port ? `${address} port ${port}` : address;
+}
+
+/**
+ * @param {Stored} pool
+ * @param {Member} member
+ * @param {MemberStatus["views"]} views
+ */
+function row(pool, member, views) {
+    const isInUse = member.state === "up";
+    async function toggle() {
+        const members = pool.members?.map((one) => one === member ? { ...one, state: isInUse ? "drain" : "up" } : one);
+        await change("pools", pool, { members });
+        return `${nameOf(member)} gets ${isInUse ? "no new connections" : "connections again"}.`;
+    }
+    const worst = views.find((view) => view.health === "down") ?? views.find((view) => view.health === "up");
+    const sign = isInUse
+        ? state(worst?.health ?? "not checked")
+        : state("disabled", member.state === "drain" ? "draining" : "switched off");
+    const connections = counted(views.reduce((sum, view) => sum + view.connections, 0), "connection");
+    const words = h(
+        "div",
+        {},
+        h("strong", {}, nameOf(member)),
+        " ",
+        sign,
+        small(`weight ${member.weight} · ${connections}`),
+        worst?.reason && small(`check: ${worst.reason}`),
+    );
+    return h("li.spread", { key: nameOf(member) }, words, action(isInUse ? "Drain" : "Use again", toggle));
+}
+
+/** @param {Stored} pool */
+export function poolSummary(pool) {
+    const members = loaded(live(`pools/${pool.name}/members`, { stale: true }, 2), (statuses) => {
+        const views = new Map(statuses.map(({ member, views }) => [nameOf(member), views]));
+        const rows = pool.members?.map((member) => row(pool, member, views.get(nameOf(member)) ?? [])) ?? [];
+        return rows.length ? h("ul.rows", {}, rows) : hint("No members.");
+    });
+    return [facts({ Algorithm: pool.algorithm }), members, command("member", pool.name)];
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+// The rules that apply to an object, with the packets that matched them.
+import { live } from "../core/live.js";
+import { number, tenantOf, time } from "../core/words.js";
+import { hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
+import { objectLink } from "../parts/links.js";
+
+/**
+ * Shows rules only with their counts: a zero must mean that nothing matched.
+ * @param {string} list such as `group acme/db`
+ * @param {(hits: RuleCount[]) => import("../core/dom.js").Content} show
+ */
+function withHits(list, show) {
+    return loaded(
+        live("rule-counts", { matching: `${list} ` }, 2),
+        ({ items, silent }) => [show(items.filter((item) => item.list === list)), silence(silent)],
+    );
+}
+
+/**
+ * @param {Rule[]} rules
+ * @param {RuleCount[]} hits
+ */
+function rows(rules, hits, tenant = "") {
+    return rules.map(({ id, match = {}, action }) => {
+        const target = action?.split("jump ")[1];
+        const words = Object.entries(match).map(([name, values]) => `${name} ${values}`).reverse().join(" · ");
+        return [
+            [
+                words || "everything",
+                action && [" → ", target ? objectLink("chain", `${tenant}/${target}`, action) : action],
+                small(`rule ${id}`),
+            ],
+            packets(hits.filter((hit) => hit.rule === id)),
+        ];
+    });
+}
+
+/** @param {RuleCount[]} hits */
+function packets(hits) {
+    return number(hits.reduce((sum, hit) => sum + hit.packets, 0));
+}
+
+/**
+ * @param {Stored} group
+ * @param {RuleCount[]} hits
+ */
+function groupRules(group, hits) {
+    return /** @type {const} */ (["in", "out"]).map((side) => {
+        if (side === "out" && !group.out) return hint("It lets out everything. Answers always pass.");
+        const own = rows(group[side] ?? [], hits.filter((hit) => hit.text.startsWith(`lets ${side}`)));
+        const rest = [
+            [state("dropped", "what no group allows is dropped"), small("rule rest")],
+            packets(hits.filter((hit) => hit.text.endsWith(`lets it ${side}`))),
+        ];
+        return table([`Lets ${side}`, "Hits"], [...own, rest]);
+    });
+}
+
+/**
+ * @param {Stored} holder a chain, or a router with NAT
+ * @param {RuleCount[]} hits
+ */
+function orderedRules({ name, rules, nat }, hits) {
+    return table(["In this order", "Hits"], rows(rules ?? nat ?? [], hits, tenantOf(name)), "No rules.");
+}
+
+/**
+ * @param {string} kind
+ * @param {string} name
+ */
+function ruleList(kind, name) {
+    const list = { "security-group": "group", "router": "nat" }[kind] ?? kind;
+    const show = list === "group" ? groupRules : orderedRules;
+    const last = live("history", { kind, name, limit: 1, stale: true }).value?.[0];
+    return [
+        loaded(
+            live(`${kind}s/${name}`, { stale: true }),
+            (holder) => withHits(`${list} ${name}`, (hits) => show(holder, hits)),
+        ),
+        last && hint(`Last changed by ${last.who}, ${time(last.time)}.`),
+    ];
+}
+
+/**
+ * @param {Stored} object
+ * @param {string} kind
+ */
+export function rulesOf({ name, security = [], inbound, outbound, nat }, kind) {
+    if (kind === "chain" || kind === "security-group") return ruleList(kind, name);
+    const tenant = tenantOf(name);
+    const sections = [
+        ...security.map((group) => section(`Group ${group}`, ruleList("security-group", `${tenant}/${group}`))),
+        inbound && section(`Inbound chain ${inbound}`, ruleList("chain", `${tenant}/${inbound}`)),
+        outbound && section(`Outbound chain ${outbound}`, ruleList("chain", `${tenant}/${outbound}`)),
+        nat && section("NAT", ruleList(kind, name)),
+    ];
+    return sections.some(Boolean) ? sections : hint(`This ${kind} has no rules of its own.`);
+}

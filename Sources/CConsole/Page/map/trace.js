@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+// Asks for the two ends of a packet, and tells its way.
+import { h } from "../core/dom.js";
+import { live } from "../core/live.js";
+import { address, go, route, varied } from "../core/route.js";
+import { mayWrite } from "../core/session.js";
+import { deviceOf, tenantOf } from "../core/words.js";
+import { callout, command, hint, loaded, small } from "../parts/basics.js";
+import { field, form } from "../parts/controls.js";
+import { objectLink, ruleLink } from "../parts/links.js";
+import { portField } from "../parts/ports.js";
+import { journeyOf } from "./journey.js";
+
+const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5}))\s*`;
+
+/** The packet of the address, in the words of `selvage trace`. */
+function packet() {
+    const { to = "", service = "", source } = route().query;
+    const [, protocol = "tcp", port] = new RegExp(SERVICE).exec(service) ?? [];
+    const target = port ? `${protocol.toLowerCase()} to ${to.includes(":") ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
+    return source ? `${target} from ${source}` : target;
+}
+
+export function currentTrace() {
+    const { from, to } = route().query;
+    return from && to ? live("node/trace", { port: from, packet: packet(), flow: "false" }, 3) : undefined;
+}
+
+/** @param {import("./journey.js").Journey} journey */
+function arrival({ ports, steps }) {
+    const { from = "", to = "" } = route().query;
+    const last = ports.at(-1) ?? "";
+    const translations = steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, `NAT: ${text}`));
+    if (last.endsWith("%outside")) return callout("good", h("strong", {}, "Leaves by its host"), translations);
+    const leaves = steps.some(([stage, name]) => stage === "router" && name === deviceOf(last));
+    const status = live("port-status", { port: last }, 3).value;
+    const isAddress = /^[\d.]+$|:/.test(to);
+    const doubts = [
+        !isAddress && !`/${last}`.endsWith(`/${to}`) && `That isn't ${to}: for ${from}, its address leads elsewhere.`,
+        status && status.state !== "up" && `But that port may not work: ${status.problem ?? status.state}.`,
+    ].filter(Boolean);
+    return callout(
+        doubts.length ? "warn" : "good",
+        h("strong", {}, leaves ? "Leaves by " : "Arrives at ", objectLink("port", last)),
+        doubts.map((doubt) => h("p", {}, doubt)),
+        translations,
+        small(
+            "This is a new connection's first packet, by today's rules. The sender's ",
+            h("a", { href: varied({ kind: "port", name: ports[0], tab: "Reach" }) }, "reach"),
+            " counts the answer too.",
+        ),
+    );
+}
+
+/** @param {string} verdict */
+function plainly(verdict) {
+    return verdict.replace(/^drop: |, and tell the sender$/g, "")
+        .replace(/^forward.*/, "The bridge doesn't know that address, and tries all its ports")
+        .replace(/^wait for the MAC of (.*)/, "It passes the router if $1 answers a request for its MAC")
+        .replace("no other port in the network", "no machine of the bridge has that address");
+}
+
+/** @param {import("./journey.js").Journey} journey */
+function outcome(journey) {
+    const { verdict, stop, rule } = journey;
+    if (verdict === "forward") return arrival(journey);
+    if (verdict === "answered") return callout("good", h("strong", {}, "The network answers it by itself"));
+    if (!stop) return callout("warn", h("strong", {}, plainly(verdict)));
+    const holder = rule?.split(/[ ,]/)[1];
+    return callout(
+        "bad",
+        h("strong", {}, "Dropped at ", objectLink("port", stop)),
+        h("p", {}, rule ? ruleLink(rule) : plainly(verdict)),
+        holder && mayWrite() &&
+            h("p", {}, h("a", { href: address("edit", { tenant: tenantOf(holder) }) }, "Edit the rules")),
+    );
+}
+
+/** @param {Trace} trace */
+function story(trace) {
+    const journey = journeyOf(trace);
+    const steps = journey.steps.map(([stage, object, text]) => h("li", {}, `${stage} ${object}`, small(text)));
+    return [
+        outcome(journey),
+        h("details", {}, h("summary", {}, `All ${steps.length} steps`), h("ol.steps", {}, steps)),
+        command("trace", route().query.from, packet()),
+    ];
+}
+
+export function tracePanel() {
+    const { from, to, service, source } = route().query;
+    const reading = currentTrace();
+    return [
+        h("h2.title", {}, "Does a packet get through?"),
+        form(
+            (values) => go(address("map", values)),
+            portField("From", { name: "from", value: from, placeholder: "machine or uplink" }),
+            portField("To", { name: "to", value: to, placeholder: "machine or address" }),
+            field("Service", {
+                name: "service",
+                value: service,
+                placeholder: "ping, tcp 80, udp 53",
+                pattern: SERVICE,
+                title: "ping, or tcp or udp and a port",
+            }),
+            field("Sender's address", { name: "source", value: source, placeholder: "optional" }),
+            h(
+                "div.buttons",
+                {},
+                h("button.primary", {}, "Trace"),
+                (from || to) && h("a.button", { href: address("map") }, "Clear"),
+            ),
+        ),
+        h(
+            "div",
+            { role: "status" },
+            reading
+                ? loaded(reading, story)
+                : hint("Its path lights up on the map. Nothing is sent. Click anything on the map to see more of it."),
+        ),
+    ];
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+// The history as a list, with undo.
+import { request } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { live } from "../core/live.js";
+import { go, route, varied } from "../core/route.js";
+import { mayWrite } from "../core/session.js";
+import { time } from "../core/words.js";
+import { callout, command, hint, loaded, small } from "./basics.js";
+import { action, button } from "./controls.js";
+import { breaksExpectations, changedObjects, commit, effects } from "./plan.js";
+
+/** @param {number} revision */
+function undoPlan(revision) {
+    const path = /** @type {const} */ (`history/${revision}/undo`);
+    const reading = live(path, { dryRun: true });
+    const force = reading.value && breaksExpectations(reading.value);
+    const close = () => go(varied({ undo: "" }));
+    async function undo() {
+        await commit(reading.value, async (query) => (await request("POST", path, query)).json());
+        close();
+        return `Revision ${revision} is taken back.`;
+    }
+    return h(
+        "div.card.stack",
+        {},
+        h("strong", {}, `If you take back all of revision ${revision}`),
+        loaded(reading, effects),
+        h(
+            "div.buttons",
+            {},
+            reading.value && action(force ? "Take it back anyway" : "Take it back", undo, true),
+            button("Cancel", close),
+        ),
+        command("undo", String(revision)),
+    );
+}
+
+/** @param {Change} change */
+function trial({ revision, confirmSeconds }) {
+    async function confirm() {
+        await request("POST", `history/${revision}/confirm`);
+        return `Revision ${revision} stays.`;
+    }
+    return callout(
+        "warn",
+        `It takes itself back after ${confirmSeconds} s, unless it is confirmed. `,
+        action("Confirm", confirm),
+    );
+}
+
+/** @param {Change} change */
+function entry(change) {
+    const { revision, items, who, origin } = change;
+    const events = items.filter((item) => item.action === "event");
+    const isOfTopology = events.length < items.length && events.every((event) => event.kind === "revision");
+    const canUndo = mayWrite() && isOfTopology && !change.isAutomatic && !who.startsWith("node ");
+    const author = h(
+        "div",
+        {},
+        h("strong", {}, who),
+        small([`revision ${revision}`, time(change.time), origin].filter(Boolean).join(" · ")),
+    );
+    return h(
+        "li.stack",
+        { key: revision },
+        h("div.spread", {}, author, canUndo && button("Undo…", () => go(varied({ undo: revision })))),
+        changedObjects(items, change.count),
+        change.confirmSeconds && trial(change),
+        canUndo && route().query.undo === String(revision) && undoPlan(revision),
+    );
+}
+
+/** @param {Change[]} changes */
+export function changeList(changes) {
+    return changes.length ? h("ul.rows", {}, changes.map(entry)) : hint("No changes are recorded.");
+}

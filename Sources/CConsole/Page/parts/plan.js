@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+// The effects of a change.
+import { h } from "../core/dom.js";
+import { number } from "../core/words.js";
+import { callout, hint, section, small } from "./basics.js";
+import { objectLink } from "./links.js";
+import { incomplete, openings } from "./openings.js";
+
+/** Items that are shown at once, and after a click. */
+const FIRST_ITEMS = 6;
+const MOST_ITEMS = 200;
+
+/** @param {PlanItem} item */
+function line({ action, kind, name, changes }) {
+    const object = action === "update" ? objectLink(kind, name) : name;
+    const differences = changes.map((text) => h("code", {}, text.replaceAll(" -> ", " → ")));
+    return h(
+        "li",
+        {},
+        action !== "event" && h("span.verb", { class: action }, action),
+        ` ${kind} `,
+        object,
+        differences,
+    );
+}
+
+/** @param {PlanItem[]} items */
+export function changedObjects(items, count = items.length) {
+    const rest = count > FIRST_ITEMS && h(
+        "details",
+        {},
+        h("summary", {}, `${number(count - FIRST_ITEMS)} more`),
+        h("ul.changes", {}, items.slice(FIRST_ITEMS, MOST_ITEMS).map(line)),
+        count > MOST_ITEMS && hint(`The first ${MOST_ITEMS} are listed.`),
+    );
+    return h("div", {}, h("ul.changes", {}, items.slice(0, FIRST_ITEMS).map(line)), rest);
+}
+
+/** @param {Plan} plan */
+export function breaksExpectations(plan) {
+    return plan.breaches?.some((breach) => breach.isCertain) ?? false;
+}
+
+/**
+ * Makes a change. It overrides only the expectations that the user has seen break.
+ * @param {Plan | undefined} shown
+ * @param {(query: Query) => Promise<Plan>} send
+ */
+export async function commit(shown, send) {
+    if (!shown || !breaksExpectations(shown)) return send({});
+    const seen = shown.breaches?.map((breach) => breach.expectation);
+    const { breaches = [] } = await send({ dryRun: true });
+    return send({ force: breaches.every((breach) => seen?.includes(breach.expectation)) });
+}
+
+/** @param {Plan} plan */
+export function effects({ items, impact, breaches, note }) {
+    return h(
+        "div.stack",
+        {},
+        breaches?.map(({ expectation, evidence, isCertain }) =>
+            callout(
+                isCertain ? "bad" : "warn",
+                `${isCertain ? "Breaks" : "Can't decide"} the expectation “${expectation}”`,
+                small(evidence),
+            )
+        ),
+        note && callout("warn", note),
+        section("Changes", changedObjects(items)),
+        impact &&
+            [
+                section("Opens", openings(impact.opens)),
+                section("Closes", openings(impact.closes)),
+                incomplete(impact.gaps),
+            ],
+    );
+}

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+// Virtual addresses with the state of their pools.
+import { small, state, table } from "./basics.js";
+import { objectLink } from "./links.js";
+
+const MOST_ROWS = 50;
+
+/** @param {Virtual} virtual */
+function serving({ members }) {
+    return members.filter((member) => member.state === "up" && member.health !== "down").length;
+}
+
+/** @param {Virtual} virtual */
+function share(virtual) {
+    return serving(virtual) / Math.max(1, virtual.members.length);
+}
+
+/**
+ * The weakest first.
+ * @param {Table<Virtual>} all
+ */
+export function virtuals({ items, count }) {
+    const rows = [...items].sort((a, b) => share(a) - share(b)).slice(0, MOST_ROWS).map((one) => [
+        objectLink("pool", one.pool),
+        `${one.address} ${one.protocol} ${one.ports.join(", ")}`,
+        state(["down", "up"][share(one)] ?? "partly", `${serving(one)} of ${one.members.length} serve`),
+    ]);
+    return [
+        table(["Pool", "Address", "Members"], rows),
+        count > rows.length && small(`and ${count - rows.length} more`),
+    ];
+}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// New connections, drops and top talkers, as `selvage observe` lists them.
+import { h } from "../core/dom.js";
+import { live } from "../core/live.js";
+import { redraw } from "../core/redraw.js";
+import { address, go, route, varied } from "../core/route.js";
+import { chosenTenant, mayWrite } from "../core/session.js";
+import { counted, number, scaled, time } from "../core/words.js";
+import { command, hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
+import { captureButton } from "../parts/capture.js";
+import { button, field, form, tabs } from "../parts/controls.js";
+import { objectLink, ruleLink } from "../parts/links.js";
+import { portField } from "../parts/ports.js";
+
+const MOST_ROWS = 100;
+const NOTHING = "Nothing in the last five minutes. Packets appear here when a machine sends some.";
+
+/**
+ * The list that stands still, and the address that it belongs to.
+ * @type {{value?: Answers["observe"], hash: string} | undefined}
+ */
+let paused;
+
+/** @param {string} [port] a router's way out has the name of a port, but is none */
+function isOutside(port) {
+    return !port || port.endsWith("/outside");
+}
+
+/**
+ * @param {string} [port]
+ * @param {string} [ip]
+ */
+function end(port, ip) {
+    // Flooded packets, and those of other tenants, have no port.
+    if (!port) return ip ?? "others";
+    return [isOutside(port) ? port : objectLink("port", port), small(ip)];
+}
+
+/** @param {Packets} packets */
+function traceLink({ from, source, destination, protocol = "", port, verdict }) {
+    const service = protocol.startsWith("icmp")
+        ? "ping"
+        : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
+    if (isOutside(from) || !destination || !service) return undefined;
+    return h(
+        "a",
+        { href: address("map", { from, to: destination, service, source }) },
+        verdict === "dropped" ? "Why?" : "Trace",
+    );
+}
+
+/** @param {Sighting} sighting */
+function row({ what, first, last, amount }) {
+    return [
+        [time(first), last - first >= 1000 && small(`until ${time(last)}`)],
+        end(what.from, what.source),
+        end(what.to, what.destination),
+        what.isSummary ? "many kinds" : [what.protocol, what.port].join(" "),
+        number(amount.packets),
+        [
+            h("div.verdict", {}, state(what.verdict), traceLink(what)),
+            small(what.rule ? ruleLink(what.rule) : what.reason),
+        ],
+    ];
+}
+
+/** @param {Sighting} sighting */
+function talker({ what, amount }) {
+    return [end(what.from), end(what.to), scaled(amount.bytes, "B"), number(amount.packets), state(what.verdict)];
+}
+
+/** @param {Answers["observe"]} answer */
+function list({ items, leftOut, silent }) {
+    // By their first packet, so that steady senders don't swap places under the pointer.
+    const recent = items.slice(-MOST_ROWS).sort((a, b) => b.first - a.first);
+    return [
+        silence(silent),
+        route().query.show === "top"
+            ? table(["From", "To", "Bytes", "Packets", "Verdict"], items.slice(0, MOST_ROWS).map(talker), NOTHING)
+            : table(["Seen", "From", "To", "What", "Packets", "Verdict"], recent.map(row), NOTHING),
+        items.length > MOST_ROWS && hint(`${number(items.length - MOST_ROWS)} more lines: narrow the filter.`),
+        leftOut > 0 && hint(`${counted(leftOut, "packet")} of a flood are only counted.`),
+    ];
+}
+
+function capture() {
+    const input = () => /** @type {HTMLInputElement} */ (document.getElementById("capture"));
+    const submit = () => input().form?.querySelector("button")?.click();
+    return section(
+        "Capture",
+        form(
+            submit,
+            portField("Port", { id: "capture", name: "port", placeholder: "machine" }),
+            captureButton(() => input().value.trim()),
+        ),
+    );
+}
+
+export function traffic() {
+    const { filter, show = "" } = route().query;
+    const tenant = chosenTenant();
+    if (paused?.hash !== location.hash) paused = undefined;
+    const reading = paused ??
+        live("observe", { tenant, filter, dropped: show === "dropped", view: show === "top" && show }, 2);
+    function togglePause() {
+        paused = paused || !reading.value ? undefined : { value: reading.value, hash: location.hash };
+        redraw();
+    }
+    const choices = [["All", ""], ["Dropped", "dropped"], ["Top talkers", "top"]];
+    const input = field("Filter", { name: "filter", value: filter, placeholder: "name, address or port" });
+    return [
+        h(
+            "section",
+            {},
+            form(
+                (values) => go(varied(values)),
+                input,
+                h("button", {}, "Show"),
+                button(paused ? "Go on" : "Pause", togglePause),
+            ),
+            tabs(choices.map(([label, value]) => [label, varied({ show: value }), show === value])),
+            loaded(reading, list),
+            command(
+                "observe",
+                filter?.split(" "),
+                show === "dropped" && "--dropped",
+                show === "top" && "--top",
+                tenant && ["--tenant", tenant],
+            ),
+        ),
+        mayWrite() && capture(),
+    ];
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import ArgumentParser
+import Foundation
+import HTTP
+import Linux
+import NIOPosix
+
+/// `selvage console`.
+struct ConsoleCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "console", abstract: "Show the network in a browser: problems, a map, traffic and changes.",
+        discussion: "The page has your rights, and works until this command ends.")
+
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @Option(help: "The port on 127.0.0.1. Default: a free one.") var port: UInt16?
+    @Flag(help: "Only print the address.") var noOpen = false
+
+    private static let connectionLimit = 512
+
+    func perform() async throws {
+        do { try await client.call("GET", "/v1/session") } catch let refusal as APIRefusal where refusal.status == 404 {
+            throw Complaint("the node is too old for the console: upgrade it")
+        }
+        let relay = ConsoleRelay(try client.clients())
+        let server = try await listen(relay)
+        let port = server.port ?? 0
+        let address = "http://127.0.0.1:\(port)/#secret=\(relay.secret)"
+        try Signals.startCatching()
+        _ = writeOut(Array((address + "\n").utf8))
+        note("Whoever has this address has your rights. Ctrl-C ends it.")
+        if ProcessInfo.processInfo.environment["SSH_CONNECTION"] != nil {
+            note("To open it on your own computer: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST")
+        }
+        let redirect = noOpen ? nil : openBrowser(at: address)
+        defer { if let redirect { unlink(redirect) } }
+        try await SerialThread("sel-signals").run {
+            while ![SIGINT, SIGTERM, SIGHUP].contains(Signals.next()) {}
+        }
+        await server.stop()
+    }
+
+    private func listen(_ relay: ConsoleRelay) async throws -> HTTPServer {
+        let place = HTTPServer.Place.address(host: "127.0.0.1", port: Int(port ?? 0))
+        do {
+            return try await HTTPServer(
+                at: place, relay, connectionLimit: Self.connectionLimit, MultiThreadedEventLoopGroup.singleton)
+        } catch { throw Complaint("cannot listen on \(place): \(error)\n    choose another --port") }
+    }
+
+    /// All users can read a program's arguments, so the browser gets a private file that leads to the address. Returns that file.
+    private func openBrowser(at address: String) -> String? {
+        let variables = ProcessInfo.processInfo.environment
+        guard ["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"].contains(where: { variables[$0]?.isEmpty == false }) else {
+            return nil
+        }
+        let path = NSTemporaryDirectory() + "selvage-console-\(UUID().uuidString).html"
+        let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        let page = "<!doctype html><title>Selvage</title><meta http-equiv=refresh content='0; url=\(address)'>"
+        let script =
+            #"${BROWSER:-xdg-open} "$0" >/dev/null 2>&1 || echo "No browser started: open the address yourself." >&2"#
+        let browser = Spawn(
+            program: "/bin/sh", arguments: ["sh", "-c", script, path], error: STDERR_FILENO, ownSession: true)
+        if !writeOut(Array(page.utf8), to: file) || (try? browser.start()) == nil {
+            note("Open the address in a browser.")
+        }
+        return path
+    }
+}
