@@ -28,7 +28,7 @@ FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../l
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
-.PHONY: build help lab test test-all tests unit reference lint sim floors cluster cluster-life cluster-troubles encryption mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
+.PHONY: build help lab test test-all tests unit reference lint sim floors cluster cluster-life cluster-troubles console encryption mishaps package upgrade operation integrations deb examples kernel guests bench fuzz races install uninstall clean setup-build setup-test
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
@@ -40,11 +40,11 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 	@$(BIN) lab down --lab $(basename $(notdir $(LAB))) >/dev/null 2>&1 || true
 	$(BIN) lab up $(LAB)
 
-test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, encryption, mishaps, package, kernel
+test: setup-build    ## everything that CI runs: lint, unit, sim, floors, cluster, examples, console, encryption, mishaps, package, kernel
 	@.ci/test
 
 test-all: setup-test  ## the same at full depth, and upgrades from all releases: before a release, and after deep changes
-	$(MAKE) DEPTH=full lint build sim cluster examples encryption mishaps package floors unit kernel guests upgrade operation integrations fuzz races
+	$(MAKE) DEPTH=full lint build sim cluster examples console encryption mishaps package floors unit kernel guests upgrade operation integrations fuzz races
 
 tests: setup-build
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
@@ -114,6 +114,9 @@ cluster-life:
 	Tests/Cluster/service.sh $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
 	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
+
+console: build setup-test    ## the console in Chromium, against a lab (PART=SCENE for one)
+	Tests/Console/run console $(abspath $(BIN)) $(PART)
 
 encryption: build setup-test ## encrypted tunnels of the userspace engine, watched at the switch (PART=SCENE for one)
 	/usr/bin/python3 -B Tests/Encryption/encryption.py $(abspath $(BIN)) $(PART)
