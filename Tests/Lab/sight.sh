@@ -4,7 +4,7 @@
 lab=test-sight
 # shellcheck source=Tests/Lab/lib.sh
 . "$(dirname "$0")/lib.sh"
-cp "$(dirname "$0")/tracking.py" "$work/"
+cp "$(dirname "$0")"/{tracking,prying}.py "$work/"
 cat >"$work/net.yaml" <<'YAML'
 tenants:
   acme:
@@ -111,6 +111,9 @@ for question in "describe port veiled/in/box" "trace box 10.0.1.11" "trace vm1 b
     read -ra words <<<"$question"
     ! quietly as acme "${words[@]}" || fail "a tenant may ask $question"
 done
+pries() { at h2 python3 "$work/prying.py" 192.0.2.2 "$work/ca.pem" "$work/$1.key"; }
+quietly pries acme || fail "an answer tells of another tenant"
+prints 'AssertionError: SELVAGE_SEED' pries viewer || fail "the search doesn't find what a viewer sees"
 prints 'may not' as viewer capture vm1 --seconds 1 || fail "a viewer may capture"
 
 chosen() { at h2 env XDG_CONFIG_HOME="$work" "$selvage" "$@"; }
