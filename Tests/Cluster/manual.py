@@ -30,6 +30,8 @@ def play(name):
             with ThreadPoolExecutor() as pool:
                 list(pool.map(lambda server: server.run("rm -f /var/lib/man-db/auto-update; " + everywhere.replace("sudo ", "")), servers.values()))
         for host, line in lines:
+            if "until Ctrl-C" in line:
+                line = f"exec 3< <(exec {line}\n); read -r _ <&3; kill -INT $!; wait $!"
             output = servers[host or "n1"].run(line.replace("TOKEN", token))
             token = output if "cluster token" in line else token
         check(f"{name}: {text.splitlines()[0].split('#')[0].strip()} ...")
