@@ -17,7 +17,7 @@ struct Reached: Hashable {
 
 /// Simulates every connection of a small header space by itself, in the whole topology.
 final class SinglePackets {
-    private final class Rows: FlowStateView, @unchecked Sendable {
+    private final class Rows: FlowStateView, @unchecked Sendable {  // one thread uses it
         var learned: [Learned] = []
         var turn: UInt64 = 0
 

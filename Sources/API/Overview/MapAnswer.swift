@@ -34,13 +34,13 @@ struct MapAnswer: Codable, Sendable {
     var revision: UInt64
     /// Oldest first.
     var devices: [Device]
-    /// Of all devices.
+    /// Counts unlisted devices too.
     var count: Int
 }
 
 extension MapAnswer {
     private static let mostDevices = 1000
-    /// Of machines, addresses and groups of a device.
+    /// The limit for the machines, addresses and groups of a device.
     fileprivate static let mostListed = 6
 
     init(_ state: ClusterState, of tenant: String?, _ facts: PortFacts) {

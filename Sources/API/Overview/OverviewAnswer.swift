@@ -25,7 +25,7 @@ struct OverviewAnswer: Codable, Sendable {
     }
 
     var problems: [Trouble] = []
-    /// Of all problems.
+    /// Counts unlisted problems too.
     var count = 0
     /// Those that answered. Tenants get none.
     var hosts: [HostRow] = []

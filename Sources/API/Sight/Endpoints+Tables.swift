@@ -11,7 +11,7 @@ import Wire
 /// The first rows of a table.
 package struct TableAnswer<Item: Codable & Sendable>: Codable, Sendable {
     package var items: [Item]
-    /// Of all rows.
+    /// Counts unlisted rows too.
     package var count: Int
 }
 

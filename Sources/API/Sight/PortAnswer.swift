@@ -51,7 +51,7 @@ extension Questions {
 }
 
 extension DropReason {
-    /// What a tenant learns of drops in other tenants.
+    /// The reason that a tenant gets for drops in other tenants.
     static let abroad = "dropped outside the tenant"
 }
 

@@ -8,7 +8,7 @@ import Wire
 
 /// Like packets that hosts have seen.
 package struct Sighting: Codable, Sendable {
-    /// What the packets have in common. Absent fields differ, or aren't the caller's to see.
+    /// The fields that the packets share. Absent fields differ, or aren't the caller's to see.
     package struct Packets: Codable, Sendable, Hashable {
         /// The host where they came in.
         package var host: String?

@@ -32,7 +32,7 @@ package final class Captures: Sendable {
     }
 
     package static let most = (inAll: 16, ofTenant: 4)
-    /// Of each direction. More would crowd out the packets that wait for a decision.
+    /// The limit in each direction. More would crowd out the packets that wait for a decision.
     package static let kilobits: UInt32 = 20_000
     private static let mostBytes = 2 << 20
     private static let leaseNanoseconds: UInt64 = 3_000_000_000

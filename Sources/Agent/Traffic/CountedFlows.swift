@@ -3,7 +3,7 @@ import Datapath
 import Synchronization
 import Wire
 
-/// How much of each flow has been counted. Threads that share flows may each have installed the same one.
+/// The counted part of each flow. Threads that share flows may each have installed the same one.
 package final class CountedFlows: Sendable {
     private let counted = Mutex<[FlowID: Amount]>([:])
 

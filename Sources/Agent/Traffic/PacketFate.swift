@@ -4,7 +4,7 @@ import Simulation
 import Topology
 import Wire
 
-/// What became of packets, by names that outlast their fabric.
+/// The outcome of packets, by names that outlast their fabric.
 package final class PacketFate: Sendable, Equatable {
     /// `nil` for packets from tunnels.
     package let from: PortPath?

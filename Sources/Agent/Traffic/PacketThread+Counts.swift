@@ -6,7 +6,7 @@ import Simulation
 import Topology
 import Wire
 
-/// How the packets of a flow are counted.
+/// The sums that the packets of a flow add to.
 struct FlowAccount {
     var tally: Tally
     /// See ``TrafficPattern/isOngoing``.
