@@ -56,7 +56,7 @@ extension Addresses {
 
 /// The sum of the marks of all sets that an address is in. Addresses with equal sums are in the same sets.
 struct AddressMarks {
-    /// Where the sum changes, in order, with its new value.
+    /// The places where the sum changes, in order, with its new value.
     private(set) var steps: [(start: UInt128, sum: Int)] = [(0, 0)]
 
     init(_ marked: [(range: Range<UInt128>, mark: Int)]) {

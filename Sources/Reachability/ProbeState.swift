@@ -10,7 +10,7 @@ final class ProbeState: FlowStateView, @unchecked Sendable {  // belongs to the 
     static let outsideMAC = Transit.hostMAC
 
     let choices = Choices()
-    /// What the first packet began.
+    /// The state that the first packet began.
     var connections: [ConnectionUse] = []
     var translations: [TranslationUse] = []
     /// The machines that may answer for undeclared addresses, by the ports of their broadcast domain.

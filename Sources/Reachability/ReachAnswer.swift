@@ -37,7 +37,7 @@ package struct ReachAnswer: Codable, Sendable {
     }
 }
 
-/// What a change opens and closes.
+/// The connections that a change opens and closes.
 package struct Impact: Codable, Sendable {
     package var opens: [Opening] = []
     package var closes: [Opening] = []

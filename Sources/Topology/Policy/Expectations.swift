@@ -53,7 +53,7 @@ package struct Claim: Sendable, Equatable {
     }
 }
 
-/// What must hold in a tenant's networks. Changes are tested against it where they are planned.
+/// Claims about the networks of a tenant. Changes are tested against them where they are planned.
 package struct Expectations: Sendable, Equatable {
     package var path: DevicePath
     package var claims: [String] = []
