@@ -2,10 +2,9 @@
 import Foundation
 import PackageDescription
 
-// The list of targets is the architecture: a target imports only targets on floors below its own.
-// ARCHITECTURE.md tells what each floor is for.
+// Each folder of Sources is a layer. ARCHITECTURE.md tells what its targets are for.
 
-/// Set by `make fuzz` to the path of libFuzzer: the rooms are then built with coverage, and the fuzz target is there.
+/// Set by `make fuzz` to the path of libFuzzer: the targets are then built with coverage, and the fuzz target is there.
 let fuzzer = ProcessInfo.processInfo.environment["SELVAGE_FUZZER"]
 
 /// Set by CI. Elsewhere warnings stay warnings, because a newer compiler may have new ones.
@@ -23,14 +22,14 @@ let strict: [SwiftSetting] =
     ] + (fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])])
     + (warningsAreErrors ? [.unsafeFlags(["-warnings-as-errors"])] : [])
 
-/// For rooms that no packet waits for: LLVM alone optimizes them. They take a third of the time to compile, and less memory.
+/// For targets that no packet waits for: LLVM alone optimizes them. They take a third of the time to compile, and less memory.
 let small =
     strict + [.unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))]
 
-/// For rooms that work on each change, but not on each packet: less is inlined. They take a fifth less time to compile.
+/// For targets that work on each change, but not on each packet: less is inlined. They take a fifth less time to compile.
 let compact = strict + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
-/// For rooms whose lookups lie on the path of a packet: other rooms inline the small and the generic ones. `@inlinable` would
+/// For targets whose lookups lie on the path of a packet: other targets inline the small and the generic ones. `@inlinable` would
 /// do the same only if every record and field that a lookup touches were public.
 let inlined = strict + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
@@ -45,17 +44,221 @@ let alone: [LinkerSetting] = [
         .when(configuration: .release)),
 ]
 
-/// A room of the floor plan.
-func room(_ name: String, _ dependencies: [Target.Dependency] = [], _ settings: [SwiftSetting] = strict) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings)
+let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
+let deques = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
+let hashTrees = Target.Dependency.product(name: "HashTreeCollections", package: "swift-collections")
+let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
+let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
+let nioHTTP = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
+let nioPosix = Target.Dependency.product(name: "NIOPosix", package: "swift-nio")
+
+/// - Parameter path: `LAYER/NAME`, below `Sources`.
+func target(_ path: String, _ dependencies: [Target.Dependency], _ settings: [SwiftSetting] = strict) -> Target {
+    .target(
+        name: String(path.split(separator: "/")[1]), dependencies: dependencies, path: "Sources/\(path)",
+        swiftSettings: settings)
 }
 
-/// The tests of a room, in `Tests/<Room>Tests`. Not optimized: most of them run once.
-func tests(_ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []) -> Target {
+func library(_ name: String, _ pkgConfig: String, from packages: [String]) -> Target {
+    .systemLibrary(name: name, path: "Sources/System/\(name)", pkgConfig: pkgConfig, providers: [.apt(packages)])
+}
+
+/// The tests of a target, in `Tests/NAMETests`. Not optimized: most of them run once.
+func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
         name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies, exclude: exclude,
         swiftSettings: strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))])
 }
+
+/// The operating system, its libraries, and the formats on the wire.
+let systemLayer: [Target] = [
+    .target(name: "CLinux", path: "Sources/System/CLinux", cSettings: strictC),
+    library("CNetlink", "libnl-genl-3.0", from: ["libnl-3-dev", "libnl-genl-3-dev"]),
+    library("CSQLite", "sqlite3", from: ["libsqlite3-dev"]),
+    library("COpenSSL", "openssl", from: ["libssl-dev"]),
+    library("CYAML", "yaml-0.1", from: ["libyaml-dev"]),
+    target("System/Wire", []),
+    target("System/Linux", ["CLinux"]),
+    target("System/Netlink", ["CLinux", "CNetlink", "Linux", "Wire"], compact),
+    target("System/SQLite", ["CSQLite"]),
+    target("System/TLS", ["COpenSSL", nioCore]),
+    target("System/HostStack", ["CLinux", "Linux", "Netlink", "Wire"], small),
+    target("System/HTTP", ["Linux", "TLS", "Wire", nioCore, nioHTTP, nioPosix], compact),
+]
+
+/// Virtual networks as tenants and operators describe them.
+let modelLayer: [Target] = [
+    target("Model/Fields", ["Wire"], compact),
+    target("Model/Topology", ["Fields", "Wire", hashTrees], compact),
+    target("Model/Manifest", ["CYAML", "Fields", "Topology", "Wire"], small),
+    target("Model/Machines", ["Fields", "Topology", "Wire"], small),
+]
+
+/// The packets of one host: their simulation, flows and state, and the services on their path.
+let forwardingLayer: [Target] = [
+    target("Forwarding/Gossip", ["Wire", deques]),
+    target("Forwarding/Encryption", ["COpenSSL", "Wire"]),
+    target("Forwarding/Fabric", ["Topology", "Wire", hashTrees], inlined),
+    target("Forwarding/FlowTables", ["Topology", "Wire"], inlined),
+    target("Forwarding/Datapath", ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Netlink", "Wire"]),
+    target("Forwarding/Simulation", ["Fabric", "FlowTables", "Topology", "Wire", hashTrees]),
+    target("Forwarding/FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
+    target("Forwarding/Reachability", ["Fabric", "FlowTables", "Simulation", "Topology", "Wire"]),
+    target("Forwarding/HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"], small),
+    target(
+        "Forwarding/Agent",
+        [
+            "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Netlink",
+            "Simulation", "Topology", "Wire", deques,
+        ]),
+    target("Forwarding/Names", ["Linux", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
+    target(
+        "Forwarding/Health",
+        ["CLinux", "FlowTables", "Linux", "Netlink", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix]),
+    target("Forwarding/Gateway", ["CLinux", "Linux", "Netlink", "Topology", "Wire", hashTrees], small),
+]
+
+/// The replicated log, the API and its client.
+let clusterLayer: [Target] = [
+    .target(name: "CConsole", path: "Sources/Cluster/CConsole", exclude: ["Page"], cSettings: strictC),
+    target("Cluster/Consensus", ["Wire"]),
+    target(
+        "Cluster/Store",
+        ["Consensus", "Fields", "Linux", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix], compact),
+    target("Cluster/Diagnosis", ["Fields", "Wire"], small),
+    target(
+        "Cluster/Founding", ["API", "Consensus", "Linux", "Store", "TLS", "Topology", "Wire", nioCore, nioPosix], small),
+    target(
+        "Cluster/Doctor",
+        [
+            "API", "Consensus", "Diagnosis", "HTTP", "Linux", "Netlink", "Store", "TLS", "Topology", "Wire", nioCore,
+            nioHTTP, nioPosix,
+        ], small),
+    target("Cluster/Console", ["CConsole", "HTTP", nioCore, nioHTTP], small),
+    target(
+        "Cluster/Endpoints",
+        [
+            "Fields", "HTTP", "Linux", "Machines", "Manifest", "Reachability", "Store", "TLS", "Topology", "Wire",
+            nioCore, nioHTTP,
+        ], compact),
+    target(
+        "Cluster/API",
+        [
+            "Agent", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric", "Fields",
+            "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Machines", "Manifest", "Netlink",
+            "Neutron", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
+        ], small),
+]
+
+/// Other programs' protocols.
+let integrationsLayer: [Target] = [
+    target(
+        "Integrations/Runtimes",
+        ["API", "Endpoints", "Fields", "HostStack", "Linux", "Machines", "Netlink", "Store", "Topology", "Wire"], small),
+    target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
+]
+
+/// A node, a lab, and the commands.
+let programLayer: [Target] = [
+    target(
+        "Program/Node",
+        [
+            "API", "Agent", "CLinux", "Consensus", "Datapath", "Diagnosis", "Doctor", "Encryption", "Endpoints",
+            "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway", "Gossip", "Health", "HostSide",
+            "HostStack", "Linux", "Machines", "Names", "Netlink", "Reachability", "Runtimes", "SQLite", "Simulation",
+            "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
+        ], small),
+    target(
+        "Program/Lab",
+        [
+            "API", "CLinux", "Endpoints", "Fields", "Founding", "Gateway", "Linux", "Manifest", "Netlink", "Store",
+            "Topology", "Wire",
+        ], small),
+    target(
+        "Program/Command",
+        [
+            "API", "Consensus", "Console", "Diagnosis", "Doctor", "Endpoints", "Fields", "Founding", "Gateway", "HTTP",
+            "Lab", "Linux", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS", "Topology", "Wire",
+            argumentParser, nioCore, nioHTTP, nioPosix,
+        ], small),
+    .executableTarget(
+        name: "selvage",
+        dependencies: [
+            "Command", "Datapath", "Founding", "Gateway", "Linux", "Manifest", "Node", "Runtimes", "Store",
+            argumentParser,
+        ],
+        path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone),
+]
+
+let unitTests: [Target] = [
+    tests(
+        "Agent", ["Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Simulation", "Topology", "Wire"]),
+    tests("Command", ["API", "Endpoints"]),
+    tests("Consensus", ["ClusterSimulation"]),
+    tests("Datapath", ["CLinux", "HostStack", "Linux", "Netlink", "Wire"]),
+    tests("Diagnosis", ["Fields", "Topology", "Wire"]),
+    tests("Encryption", ["Wire"]),
+    tests(
+        "Endpoints",
+        [
+            "API", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron", "Simulation",
+            "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+        ]),
+    tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
+    tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),
+    tests("Gossip", ["Wire"]),
+    tests("HTTP", ["TLS", nioCore, nioEmbedded, nioHTTP]),
+    tests("Health", ["FlowTables", "Topology"]),
+    tests("HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"]),
+    tests("Machines", ["Fields", "Topology", "Wire"]),
+    tests("Manifest", ["Fields", "Topology", "Wire"]),
+    tests("Names", ["Fabric", "Simulation", "Topology", "Wire"]),
+    tests("Neutron", ["Fields", "Machines", "Manifest", "Topology"]),
+    tests(
+        "Node",
+        [
+            "Agent", "Consensus", "Endpoints", "FlowState", "Founding", "Gossip", "Linux", "Simulation", "Store", "TLS",
+            "Topology", "Wire",
+        ]),
+    tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
+    tests("Simulation", ["Fabric", "FlowTables", "Manifest", "Topology", "Wire"]),
+    tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore], exclude: ["Fixtures"]),
+    tests("TLS", [nioCore, nioEmbedded]),
+    tests("Topology", ["Wire"]),
+    tests("Wire", []),
+]
+
+let testTools: [Target] = [
+    .target(
+        name: "TestSupport", dependencies: ["FlowTables", "Manifest", "Topology", "Wire"], path: "Tests/TestSupport",
+        swiftSettings: strict),
+    // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
+    .target(
+        name: "ClusterSimulation",
+        dependencies: [
+            "Agent", "Consensus", "Datapath", "Encryption", "Fabric", "FlowState", "FlowTables", "Gossip", "Simulation",
+            "TestSupport", "Topology", "Wire",
+        ],
+        path: "Tests/ClusterSimulation", swiftSettings: strict),
+    .executableTarget(
+        name: "selvage-sim",
+        dependencies: [
+            "ClusterSimulation", "Consensus", "Encryption", "Fabric", "FlowState", "FlowTables", "Linux", "Simulation",
+            "TestSupport", "Topology", "Wire", argumentParser,
+        ],
+        path: "Tests/SimCommand", swiftSettings: strict, linkerSettings: alone),
+    .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),
+    .executableTarget(
+        name: "selvage-bench",
+        dependencies: [
+            "Agent", "CCount", "CLinux", "Consensus", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux",
+            "Manifest", "Simulation", "Store", "TLS", "TestSupport", "Topology", "Wire", argumentParser, nioCore,
+        ],
+        path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
+]
+
+/// In the order of imports: a target imports only those before it. `.ci/lint-layers` checks that.
+let layers = [systemLayer, modelLayer, forwardingLayer, clusterLayer, integrationsLayer, programLayer]
 
 let package = Package(
     name: "selvage",
@@ -64,285 +267,8 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", exact: "1.6.0"),
         .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
-        // For its copy of libyaml, `CYaml`, which isn't part of its versioned interface.
-        .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
     ],
-    targets: [
-        // Floor 0: C that Swift cannot see.
-        .target(name: "CLinux", cSettings: strictC),
-        .systemLibrary(
-            name: "CNetlink", pkgConfig: "libnl-genl-3.0", providers: [.apt(["libnl-3-dev", "libnl-genl-3-dev"])]),
-
-        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
-        .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
-
-        // ... and the files of the console's page, which the C preprocessor embeds.
-        .target(name: "CConsole", exclude: ["Page"], cSettings: strictC),
-
-        // Floor 1: words of the wire, and the kernel's doors.
-        room("Wire"),
-        room("Fields", ["Wire"], compact),
-        room("Linux", ["CLinux"]),
-        room("Netlink", ["Wire", "CLinux", "Linux", "CNetlink"], compact),
-        room("SQLite", ["CSQLite"]),
-        room("TLS", ["COpenSSL", .product(name: "NIOCore", package: "swift-nio")]),
-
-        // Floor 2: what tenants and operators draw.
-        room(
-            "Topology", ["Wire", "Fields", .product(name: "HashTreeCollections", package: "swift-collections")], compact
-        ),
-        // ... and how a cluster agrees on it.
-        room("Consensus", ["Wire"]),
-        // ... and how nodes tell each other of flows.
-        room("Gossip", ["Wire", .product(name: "DequeModule", package: "swift-collections")]),
-
-        // ... and how hosts agree on keys, and encrypt tunnels with them.
-        room("Encryption", ["Wire", "COpenSSL"]),
-
-        // ... and the only writer of a host's own network.
-        room("HostStack", ["Wire", "Linux", "Netlink", "CLinux"], small),
-
-        // ... and what doctor's measurements mean.
-        room("Diagnosis", ["Wire", "Fields"], small),
-
-        // ... and how requests arrive.
-        room(
-            "HTTP",
-            [
-                "Wire", "Linux", "TLS", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
-            ], compact),
-
-        // Floor 3: the tables that decide a packet; who carries that out; how a drawing is stored and read.
-        room(
-            "Fabric", ["Wire", "Topology", .product(name: "HashTreeCollections", package: "swift-collections")],
-            inlined
-        ),
-        room("FlowTables", ["Wire", "Topology"], inlined),
-        room("Datapath", ["Wire", "Encryption", "Linux", "Netlink", "HostStack", "CLinux", "CNetlink"]),
-        room(
-            "Store",
-            [
-                "Wire", "Fields", "Topology", "Consensus", "SQLite", "TLS", "Linux",
-                .product(name: "HashTreeCollections", package: "swift-collections"),
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ], compact),
-        room("Manifest", ["Wire", "Fields", "Topology", .product(name: "Yams", package: "Yams")], small),
-        // ... and which ports and addresses machines get when they start.
-        room("Machines", ["Wire", "Fields", "Topology"], small),
-
-        // ... and how a browser gets the console.
-        room(
-            "Console",
-            [
-                "CConsole", "HTTP", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ], small),
-
-        // Floor 4: what happens to a packet; what packets left behind, on all hosts.
-        room(
-            "Simulation",
-            [
-                "Wire", "Topology", "Fabric", "FlowTables",
-                .product(name: "HashTreeCollections", package: "swift-collections"),
-            ]),
-        room("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "TLS", "CLinux"]),
-
-        // ... and what can happen to all packets.
-        room("Reachability", ["Wire", "Fields", "Topology", "Fabric", "FlowTables", "Simulation"]),
-
-        // ... and callers, their rights, and the requests for single objects.
-        room(
-            "Endpoints",
-            [
-                "Wire", "Fields", "Topology", "Manifest", "Machines", "Reachability", "Store", "TLS", "Linux", "HTTP",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
-            ], compact),
-
-        // ... and what a topology needs of a host's own network.
-        room("HostSide", ["Wire", "Fields", "Topology", "Machines", "HostStack", "Netlink"], small),
-
-        // ... and what OpenStack's resources mean.
-        room("Neutron", ["Wire", "Fields", "Topology", "Machines"], small),
-
-        // Floor 5: the forwarding engine.
-        room(
-            "Agent",
-            [
-                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Datapath", "Linux",
-                "Netlink", "HostStack", "CLinux", .product(name: "DequeModule", package: "swift-collections"),
-            ]),
-
-        // ... and how members of pools are checked, from inside their network.
-        room(
-            "Names",
-            [
-                "Wire", "Topology", "Simulation", "Linux", .product(name: "DequeModule", package: "swift-collections"),
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
-        room(
-            "Health",
-            [
-                "Wire", "Topology", "FlowTables", "Netlink", "TLS", "Linux", "CLinux",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ]),
-
-        // ... and how routers outside are spoken with.
-        room("Gateway", ["Wire", "Topology", "Netlink", "Linux", "CLinux"], small),
-
-        // Floor 6: how the cluster is asked.
-        room(
-            "API",
-            [
-                "Wire", "Fabric", "FlowTables", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Linux",
-                "Simulation", "FlowState", "Gossip", "Datapath", "Agent", "Gateway", "Netlink", "Machines", "Neutron",
-                "HTTP", "Endpoints", "Diagnosis", "Encryption", "Reachability", "Console",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ], small),
-
-        // Floor 7: how a host becomes one of a cluster's.
-        room(
-            "Founding",
-            [
-                "Wire", "Topology", "Consensus", "Store", "TLS", "Endpoints", "API", "Linux",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ], small),
-
-        // ... and how container runtimes and hypervisors connect their machines.
-        room(
-            "Runtimes",
-            ["Wire", "Fields", "Topology", "Machines", "Store", "Endpoints", "API", "Linux", "Netlink", "HostStack"],
-            small),
-
-        // ... and how hosts and the paths between them are measured.
-        room(
-            "Doctor",
-            [
-                "Wire", "Topology", "Consensus", "Diagnosis", "Store", "TLS", "HTTP", "API", "Linux", "Netlink",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ], small),
-
-        // Floor 8: one node.
-        room(
-            "Node",
-            [
-                "Wire", "Fields", "SQLite", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip",
-                "Datapath", "Manifest", "Machines", "HostStack", "HostSide", "Runtimes", "Diagnosis", "Doctor",
-                "Agent", "Encryption", "Reachability", "Consensus", "Health", "Names", "Gateway", "Store", "TLS",
-                "Endpoints", "API",
-                "Founding",
-                "Linux",
-                "Netlink", "CLinux", .product(name: "NIOCore", package: "swift-nio"),
-            ], small),
-
-        // ... and a whole cluster on one host.
-        room(
-            "Lab",
-            [
-                "Wire", "Store", "Fields", "Topology", "Manifest", "Endpoints", "API", "Founding", "Gateway", "Linux",
-                "Netlink",
-                "CLinux",
-            ],
-            small),
-
-        // Floor 9: what asks nodes, and prints their answers.
-        room(
-            "Command",
-            [
-                "Wire", "Fields", "Topology", "Manifest", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding",
-                "Lab", "Diagnosis", "Doctor", "Reachability", "Machines", "Gateway", "Linux", "Netlink", "HTTP",
-                "Console",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ], small),
-
-        // Floor 10: the program.
-        .executableTarget(
-            name: "selvage",
-            dependencies: [
-                "Command", "Node", "Datapath", "Runtimes", "Founding", "Manifest", "Gateway", "Store", "Linux",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            swiftSettings: small, linkerSettings: alone),
-
-        // What tests share, and the tests, a target a room.
-        .target(
-            name: "TestSupport", dependencies: ["Wire", "Topology", "FlowTables", "Manifest"],
-            path: "Tests/TestSupport",
-            swiftSettings: strict),
-        .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),
-        .executableTarget(
-            name: "selvage-bench",
-            dependencies: [
-                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest", "FlowState", "Gossip", "Agent",
-                "Consensus", "Store", "TLS", "Linux", "CLinux", "CCount", "TestSupport",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
-        tests("Wire"),
-        tests("Topology", ["Wire"]),
-        tests("Manifest", ["Wire", "Fields", "Topology"]),
-        tests("Simulation", ["Wire", "Topology", "Fabric", "FlowTables"]),
-        tests("Datapath", ["Wire", "HostStack", "Linux", "Netlink", "CLinux"]),
-        tests("FlowState", ["Wire", "Topology", "FlowTables", "Gossip", "SQLite", "Linux", "CLinux", "TLS"]),
-        tests("Agent", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Datapath"]),
-        tests("Consensus", ["ClusterSimulation"]),
-        tests("Encryption", ["Wire"]),
-        tests("Reachability", ["Wire", "Topology", "Fabric", "FlowTables", "Simulation", "Manifest"]),
-        tests("Gossip", ["Wire"]),
-        tests("Diagnosis", ["Wire", "Fields", "Topology"]),
-        tests("Health", ["Wire", "Topology", "FlowTables"]),
-        tests("Gateway", ["Wire", "Topology", "Manifest", "Netlink", "Linux", "CLinux"]),
-        tests("Names", ["Wire", "Topology", "Fabric", "Simulation"]),
-        tests("Machines", ["Wire", "Fields", "Topology"]),
-        tests("HostSide", ["Wire", "Fields", "Topology", "Machines", "HostStack", "Netlink"]),
-        tests("Neutron", ["Wire", "Fields", "Topology", "Machines", "Manifest"]),
-        tests(
-            "Endpoints",
-            [
-                "Wire", "Fields", "Topology", "Manifest", "Fabric", "Simulation", "Consensus", "Store", "TLS", "HTTP",
-                "API",
-                "Machines", "Neutron", "Linux", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ]),
-        tests(
-            "HTTP",
-            [
-                "TLS", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOEmbedded", package: "swift-nio"),
-            ]),
-        tests("Command", ["Endpoints", "API"]),
-        tests("Node", ["Agent", "Wire", "Topology", "Founding", "TLS", "Linux", "Consensus", "Store", "Endpoints"]),
-        tests(
-            "Store",
-            ["Manifest", "Consensus", "SQLite", "TLS", "Topology", .product(name: "NIOCore", package: "swift-nio")],
-            exclude: ["Fixtures"]),
-        tests(
-            "TLS",
-            [.product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio")]),
-
-        // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
-        .target(
-            name: "ClusterSimulation",
-            dependencies: [
-                "Wire", "Topology", "Fabric", "FlowTables", "Consensus", "Gossip", "FlowState", "Datapath", "Agent",
-                "Encryption", "Simulation", "TestSupport",
-            ], path: "Tests/ClusterSimulation",
-            swiftSettings: strict),
-        .executableTarget(
-            name: "selvage-sim",
-            dependencies: [
-                "ClusterSimulation", "Encryption", "Consensus", "FlowState", "Linux", "TestSupport", "Topology", "Wire",
-                "Fabric",
-                "FlowTables", "Simulation", .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Simulator", swiftSettings: strict, linkerSettings: alone),
-    ]
+    targets: layers.flatMap { $0 } + unitTests + testTools
 )
 
 if let fuzzer {
@@ -350,12 +276,10 @@ if let fuzzer {
         .executableTarget(
             name: "selvage-fuzz",
             dependencies: [
-                "Wire", "Topology", "Fabric", "FlowTables", "Simulation", "FlowState", "Gossip", "Netlink", "Datapath",
-                "Manifest", "Agent", "Consensus", "Store", "TLS", "Endpoints", "API", "Founding", "Node", "Machines",
-                "Reachability",
-                "Neutron", "Diagnosis", "HostStack", "Names", "Encryption",
-                "TestSupport",
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOEmbedded", package: "swift-nio"),
+                "API", "Agent", "Consensus", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric", "Fields",
+                "FlowState", "FlowTables", "Founding", "Gossip", "HostStack", "Machines", "Manifest", "Names",
+                "Netlink", "Neutron", "Node", "Reachability", "Simulation", "Store", "TLS", "TestSupport", "Topology",
+                "Wire", nioCore, nioEmbedded,
             ],
             path: "Tests/Fuzz", exclude: ["Corpus"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],

@@ -153,7 +153,7 @@ import Wire
     }
 
     @Test func `a rate lets through what it says, and a burst of a tenth`() {
-        var limit = RateLimit(perSecond: 1000)
+        var limit = EventBudget(perSecond: 1000)
         var passed = 0
         for step in 0..<20_000 where limit.take(now: 1 + UInt64(step) * 100_000) { passed += 1 }
         // Two seconds at 10,000 asked a second.

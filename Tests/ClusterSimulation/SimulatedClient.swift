@@ -44,7 +44,7 @@ struct SimulatedClient {
         if case .write(let value) = current.kind {
             command = Command(client: UInt64(number + 1), serial: serial, key: current.key, value: value)
         }
-        let request = Request(client: number, attempt: attempt, command: command, key: current.key)
+        let request = ClientRequest(client: number, attempt: attempt, command: command, key: current.key)
         world.schedule(.request(node, request), in: world.delay())
         world.schedule(
             .clientTimeout(number, attempt: attempt),
@@ -57,7 +57,7 @@ struct SimulatedClient {
         ask(world)
     }
 
-    mutating func take(_ answer: Answer, _ world: World) {
+    mutating func take(_ answer: ClientResult, _ world: World) {
         guard let current else { return }
         // A late answer to a write is as good as one in time; one to an earlier try of a read is, too, since all tries
         // began within the operation.

@@ -2,7 +2,7 @@
 import Consensus
 
 /// What a client asks of a node.
-struct Request {
+struct ClientRequest {
     var client: Int
     /// Tells the tries of one operation apart.
     var attempt: UInt64
@@ -12,7 +12,7 @@ struct Request {
 }
 
 /// What it hears.
-struct Answer {
+struct ClientResult {
     var client: Int
     var attempt: UInt64
     /// `nil`: not done, or not known whether.
@@ -37,11 +37,11 @@ final class SimulatedNode {
     /// Whether the last input was a tick.
     private var wasTicked = false
     /// Requests whose commands are not in the log yet, by number.
-    private var asked: [UInt64: Request] = [:]
+    private var asked: [UInt64: ClientRequest] = [:]
     /// Requests whose commands wait to be applied, by place.
-    private var proposed: [LogIndex: (term: Term, request: Request)] = [:]
-    private var reading: [UInt64: Request] = [:]
-    private var readable: [(index: LogIndex, request: Request)] = []
+    private var proposed: [LogIndex: (term: Term, request: ClientRequest)] = [:]
+    private var reading: [UInt64: ClientRequest] = [:]
+    private var readable: [(index: LogIndex, request: ClientRequest)] = []
     private var opened: [NodeID: (info: SnapshotInfo, bytes: [UInt8])] = [:]
     private var incoming: [UInt8] = []
     private var sinceCheckpoint = 0
@@ -193,7 +193,7 @@ final class SimulatedNode {
         if sinceCheckpoint > 15 { checkpoint(world) }
     }
 
-    func serve(_ request: Request, _ world: World) {
+    func serve(_ request: ClientRequest, _ world: World) {
         let number = nextNumber()
         if let command = request.command {
             asked[number] = request
@@ -212,9 +212,9 @@ final class SimulatedNode {
         readable.removeAll { $0.index <= applied }
     }
 
-    private func reply(_ request: Request, _ value: UInt64?, _ world: World, hint: NodeID? = nil) {
+    private func reply(_ request: ClientRequest, _ value: UInt64?, _ world: World, hint: NodeID? = nil) {
         world.schedule(
-            .answer(Answer(client: request.client, attempt: request.attempt, value: value, hint: hint)),
+            .answer(ClientResult(client: request.client, attempt: request.attempt, value: value, hint: hint)),
             in: world.delay())
     }
 }

@@ -19,8 +19,8 @@ package final class World {
         /// To one that has got the address of another.
         case misdeliver(Message, NodeID)
         case diskDone(NodeID, life: Int)
-        case request(NodeID, Request)
-        case answer(Answer)
+        case request(NodeID, ClientRequest)
+        case answer(ClientResult)
         case clientTimeout(Int, attempt: UInt64)
         case clientBegins(Int)
         case fault

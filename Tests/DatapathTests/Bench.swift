@@ -30,7 +30,7 @@ final class Bench {
 
     /// Runs a test on a thread in a fresh namespace.
     static func run(_ kind: DatapathKind, _ body: @escaping @Sendable (Bench) throws -> Void) throws {
-        let reply = Reply<Result<Void, any Error>>()
+        let reply = BlockingPromise<Result<Void, any Error>>()
         let thread = try NamedThread("bench") {
             reply.put(
                 Result {
@@ -142,7 +142,7 @@ final class Bench {
 
     /// Runs `body` on the packet thread and waits.
     func onThread(_ body: @escaping @Sendable (any DatapathThread) -> Void) {
-        let reply = Reply<Bool>()
+        let reply = BlockingPromise<Bool>()
         handler.tasks.withLock {
             $0.append { thread in
                 body(thread)
@@ -181,7 +181,7 @@ final class Bench {
 
     /// The counters of a flow.
     func statistics(_ id: FlowID) -> FlowStatistics? {
-        let reply = Reply<FlowStatistics?>()
+        let reply = BlockingPromise<FlowStatistics?>()
         handler.tasks.withLock {
             $0.append { thread in
                 var result: FlowStatistics?

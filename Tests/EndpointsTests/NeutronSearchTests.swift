@@ -14,7 +14,7 @@ import Wire
 
     @Test func `no request of a project crosses to another project or the operator`() async throws {
         try await Site.with("{ hosts: { h1: { address: 192.0.2.1 } }, tenantLimits: {}, tenants: {} }") { site in
-            let cloud = try await Scene(site)
+            let cloud = try await CloudScene(site)
             let scene = site.topology
             let acme = site.client(.tenant("acme"))
             var generator = NeutronGenerator(random: SeededRandom(seed: SeededRandom.seed), resources: cloud.resources)
@@ -54,7 +54,7 @@ import Wire
 }
 
 /// Two projects with a router and a floating address each, on the operator's external and shared networks.
-private struct Scene {
+private struct CloudScene {
     private let site: Site
     private(set) var resources: [(kind: Resource, id: String)] = []
     /// The ids of the other project's resources.

@@ -8,7 +8,7 @@ struct ReportThreadsTests {
     @Test(.timeLimit(.minutes(1)))
     func `questions that hang delay neither the status nor other tasks, and too many are refused`() async throws {
         let threads = try ReportThreads()
-        let gate = Reply<Bool>()
+        let gate = BlockingPromise<Bool>()
         let answered = try await withThrowingTaskGroup(of: Bool.self) { group in
             for _ in 0...ReportThreads.mostInLane {
                 group.addTask {

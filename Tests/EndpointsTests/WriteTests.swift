@@ -22,7 +22,7 @@ import Wire
             let checks = Atomic(0)
             let acme = site.client(.tenant("acme")) {
                 guard checks.add(1, ordering: .relaxed).newValue == moment else { return }
-                let status = Linux.Reply<Int>()
+                let status = BlockingPromise<Int>()
                 Task.detached { status.put(await admin.call("PATCH", path, ["qos": ["ingress": "10M"]]).status) }
                 #expect(status.take() == 200)
             }

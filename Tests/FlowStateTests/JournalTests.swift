@@ -107,8 +107,8 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     }
 
     /// Another program takes the file for itself until `end` has a value.
-    private func lock(until end: Reply<Bool>) throws {
-        let isLocked = Reply<Bool>()
+    private func lock(until end: BlockingPromise<Bool>) throws {
+        let isLocked = BlockingPromise<Bool>()
         let path = path
         _ = try NamedThread("lock") {
             guard let other = try? Database(path: path),
@@ -129,7 +129,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         let writer = try JournalWriter(first, path: path, say: { _ in })
         for number in 0..<100 { connect(first, number) }
         writer.stop()
-        let end = Reply<Bool>()
+        let end = BlockingPromise<Bool>()
         try lock(until: end)
         if !isLong {
             _ = try NamedThread("unlock") {

@@ -2,19 +2,11 @@
 import FlowTables
 import Foundation
 import Linux
+import TestSupport
 import Testing
 import Wire
 
 @testable import FlowState
-
-/// Released versions whose files are in `Tests/StoreTests/Fixtures`, where `write.py` writes them.
-enum Releases {
-    static let directory = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .appending(path: "StoreTests/Fixtures").path
-
-    static let all = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? [])
-        .filter { $0.allSatisfy { $0.isNumber || $0 == "." } }.sorted()
-}
 
 /// Every version reads the journals of flow state that hosts of released versions wrote.
 @Suite struct ReleasedJournalTests {

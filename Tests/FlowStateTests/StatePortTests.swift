@@ -19,7 +19,7 @@ extension StatePort {
 }
 
 /// Two ports on this machine that know each other, and what each got.
-private final class Pair: Sendable {
+private final class PortPair: Sendable {
     let a: StatePort
     let b: StatePort
     let ports: (UInt16, UInt16)
@@ -41,7 +41,7 @@ private final class Pair: Sendable {
     }
 
     init(epochOfA: UInt64 = 5) throws {
-        let (a, b) = (try Pair.open(1, epochOfA), try Pair.open(2, 9))
+        let (a, b) = (try PortPair.open(1, epochOfA), try PortPair.open(2, 9))
         (self.a, self.b, ports) = (a.0, b.0, (a.1, b.1))
         a.0.setPeers([PeerID(2): .init(host: "127.0.0.1", port: Int(b.1), epoch: 9)])
         b.0.setPeers([PeerID(1): .init(host: "127.0.0.1", port: Int(a.1), epoch: 5)])
@@ -90,7 +90,7 @@ private final class Pair: Sendable {
     private let two = [UInt8](repeating: 2, count: 32)
 
     @Test func `another thread delivers waiting datagrams while the port's own gets no processor`() throws {
-        let pair = try Pair()
+        let pair = try PortPair()
         defer { pair.end() }
         for port in [pair.a, pair.b] { try port.setSecrets([1: one], active: 1) }
         pair.stall.withLock { $0.isWanted = true }
@@ -103,7 +103,7 @@ private final class Pair: Sendable {
     }
 
     @Test func `what is sealed arrives, in order of keys, and a secret that is gone opens nothing`() throws {
-        let pair = try Pair()
+        let pair = try PortPair()
         defer { pair.end() }
         pair.a.send("too early", to: PeerID(2))
         #expect(pair.a.counters.unsent == 1)
@@ -126,7 +126,7 @@ private final class Pair: Sendable {
 
     @Test(arguments: [4, 5, 6] as [UInt64])
     func `a greeting tells a later start, and only with the secret`(_ epoch: UInt64) throws {
-        let pair = try Pair(epochOfA: epoch)
+        let pair = try PortPair(epochOfA: epoch)
         defer { pair.end() }
         try pair.b.setSecrets([1: one], active: 1)
         for secret in [two, one] {
@@ -143,7 +143,7 @@ private final class Pair: Sendable {
     }
 
     @Test func `forged, replayed and cut datagrams change nothing and are counted`() throws {
-        let pair = try Pair()
+        let pair = try PortPair()
         defer { pair.end() }
         try pair.b.setSecrets([1: one], active: 1)
         // What the first port sends, as somebody on the way sees it.
@@ -188,10 +188,10 @@ private final class Pair: Sendable {
     }
 
     @Test func `a start that is run once more, from a copy of its directory, uses no nonce again`() throws {
-        let pair = try Pair()
+        let pair = try PortPair()
         defer { pair.end() }
         try pair.b.setSecrets([1: one], active: 1)
-        let (copy, _) = try Pair.open(1, 5)
+        let (copy, _) = try PortPair.open(1, 5)
         copy.setPeers([PeerID(2): .init(host: "127.0.0.1", port: Int(pair.ports.1), epoch: 9)])
         for (port, word) in [(pair.a, "one"), (copy, "two")] {
             try port.setSecrets([1: one], active: 1)
@@ -202,7 +202,7 @@ private final class Pair: Sendable {
     }
 
     @Test func `of a thousand peers the kernel lets each through, and nobody else`() throws {
-        let pair = try Pair()
+        let pair = try PortPair()
         defer { pair.end() }
         try pair.b.setSecrets([1: one], active: 1)
         func peers(_ count: UInt64) -> [PeerID: StatePort.Peer] {
@@ -237,7 +237,7 @@ private final class Pair: Sendable {
     }
 
     @Test func `a recording of an earlier start is worth nothing`() throws {
-        let pair = try Pair(epochOfA: 4)
+        let pair = try PortPair(epochOfA: 4)
         defer { pair.end() }
         try pair.a.setSecrets([1: one], active: 1)
         try pair.b.setSecrets([1: one], active: 1)

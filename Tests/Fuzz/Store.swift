@@ -83,7 +83,7 @@ private func frames(in pieces: [ArraySlice<UInt8>], isTrusted: Bool) -> Int {
         guard (try? channel.writeInbound(ByteBuffer(bytes: piece))) != nil else { break }
     }
     var count = 0
-    while (try? channel.readInbound(as: Store.Frame.self)) != nil {
+    while (try? channel.readInbound(as: PeerFrame.self)) != nil {
         count += 1
     }
     _ = try? channel.finish()

@@ -18,7 +18,7 @@ import Wire
     ) throws {
         var plan = try Uplinks.plan(Uplinks.lone)
         plan.uplink.daemon = kind
-        let neighbor = try Neighbor(of: plan)
+        let neighbor = try OutsideRouter(of: plan)
         defer { neighbor.remove() }
         let news = Mutex<[(prefix: Prefix, route: UplinkRoute)]>([])
         let uplink = try neighbor.host.inside { [plan] in
@@ -39,7 +39,7 @@ import Wire
         }
         #expect(isThere, "\(uplink.status()) \(neighbor.peers)")
         news.withLock { news in
-            #expect(Set(news.map(\.prefix.description)) == Set(Neighbor.routes))
+            #expect(Set(news.map(\.prefix.description)) == Set(OutsideRouter.routes))
         }
 
         // BFD fails meanwhile.
@@ -71,7 +71,7 @@ private func eventually(seconds: Int = 20, _ condition: () -> Bool) -> Bool {
 }
 
 /// A router outside, in a host's namespace.
-private final class Neighbor: Sendable {
+private final class OutsideRouter: Sendable {
     static let routes = ["198.51.100.0/24", "2001:db8:5::/48"]
 
     let host: NetworkNamespace

@@ -8,7 +8,7 @@ private let millisecond: UInt64 = 1_000_000
 private let second: UInt64 = 1_000_000_000
 
 /// Two hosts and the way between them, over a network that a seed makes up.
-private struct Way {
+private struct SessionPath {
     var ends: [PathMonitor<Int>]
     var now: UInt64 = 1
     var sky: [(at: UInt64, to: Int, packet: BFDPacket)] = []
@@ -69,7 +69,7 @@ private struct Way {
 @Suite struct BFDTests {
     @Test func `a way comes up at once and a dead one is known within 300 milliseconds, by both ends`() {
         for round in 0..<50 as Range<UInt64> {
-            var way = Way(seed: SeededRandom.seed &+ round)
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
             way.run(for: 1500 * millisecond)
             #expect(way.states == [.up, .up], "seed \(SeededRandom.seed &+ round)")
             way.run(for: UInt64.random(in: 0...second, using: &way.random))
@@ -87,7 +87,7 @@ private struct Way {
 
     @Test func `ends that stood still together, as in a paused virtual machine, don't take each other for dead`() {
         for round in 0..<50 as Range<UInt64> {
-            var way = Way(seed: SeededRandom.seed &+ round)
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
             way.run(for: 2 * second + UInt64.random(in: 0...second, using: &way.random))
             way.changes = []
             way.now += UInt64.random(in: 100 * millisecond...5 * second, using: &way.random)
@@ -97,7 +97,7 @@ private struct Way {
     }
 
     @Test func `an end that is late each time still finds a dead way`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 2 * second)
         way.deaf = [0, 1]
         for _ in 0..<4 {
@@ -108,7 +108,7 @@ private struct Way {
     }
 
     @Test func `one in fifty packets may be lost`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 2 * second)
         way.loss = 0.02
         way.changes = []
@@ -121,7 +121,7 @@ private struct Way {
     }
 
     @Test func `packets go at the interval less up to a quarter, and once a second while nobody answers`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 2 * second)
         way.departures = [[], []]
         way.run(for: 60 * second)
@@ -139,7 +139,7 @@ private struct Way {
 
     @Test func `an end that begins anew is up again at once, though it was never seen to be down`() {
         for round in 0..<20 as Range<UInt64> {
-            var way = Way(seed: SeededRandom.seed &+ round)
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
             way.run(for: 3 * second)
             way.restart(1)
             way.run(for: 100 * millisecond)
@@ -148,7 +148,7 @@ private struct Way {
     }
 
     @Test func `who stops says so: the way may work still, for a while`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 3 * second)
         let end = way.ends[1].stop(now: way.now)
         #expect(end - way.now == 240 * millisecond)
@@ -162,7 +162,7 @@ private struct Way {
 
     @Test func `who stops is not taken for dead though its first word is lost, nor takes others for dead`() {
         for round in 0..<50 as Range<UInt64> {
-            var way = Way(seed: SeededRandom.seed &+ round)
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
             way.run(for: 2 * second + UInt64.random(in: 0...second, using: &way.random))
             way.changes = []
             way.departures = [[], []]
@@ -182,20 +182,20 @@ private struct Way {
     }
 
     @Test func `who stops waits for nobody that doesn't answer, nor for one that asks for a packet a minute`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.deaf = [0, 1]
         way.run(for: 5 * second)
         #expect(way.ends[1].stop(now: way.now) == way.now)
         var slow = BFDOptions()
         slow.interval = 60 * second
-        way = Way(seed: SeededRandom.seed, [BFDOptions(), slow])
+        way = SessionPath(seed: SeededRandom.seed, [BFDOptions(), slow])
         way.run(for: 5 * second)
         #expect(way.states == [.up, .up])
         #expect(way.ends[0].stop(now: way.now) == way.now + PathMonitor<Int>.longestFarewell)
     }
 
     @Test func `a way that never worked is doubted for three seconds`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.deaf = [0, 1]
         way.run(for: 2900 * millisecond)
         #expect(way.states == [.unknown, .unknown])
@@ -207,7 +207,7 @@ private struct Way {
         var slow = BFDOptions()
         slow.interval = 300 * millisecond
         slow.multiplier = 5
-        var way = Way(seed: SeededRandom.seed, [BFDOptions(), slow])
+        var way = SessionPath(seed: SeededRandom.seed, [BFDOptions(), slow])
         way.run(for: 3 * second)
         #expect(way.states == [.up, .up])
         #expect(way.ends[0].statuses[0].detectionTime == 1500 * millisecond)
@@ -219,7 +219,7 @@ private struct Way {
     }
 
     @Test func `packets of other sessions, and what is no packet, change nothing`() {
-        var way = Way(seed: SeededRandom.seed)
+        var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 3 * second)
         var stranger = BFDPacket()
         (stranger.own, stranger.yours, stranger.state) = (5, 6, .down)

@@ -20,7 +20,7 @@ import Testing
     @Test func requestsDuringARunShareExactlyOneMore() throws {
         let thread = try SerialThread("paced")
         let job = try PacedJob(on: thread)
-        let (began, mayEnd) = (Reply<Bool>(), Reply<Bool>())
+        let (began, mayEnd) = (BlockingPromise<Bool>(), BlockingPromise<Bool>())
         let runs = Atomic(0)
         for _ in 0..<100 {
             job.request {

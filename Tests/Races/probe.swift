@@ -4,7 +4,7 @@
 import Glibc
 import Synchronization
 
-final class Shared: @unchecked Sendable {  // wrongly so for `count`, on purpose
+final class SharedCount: @unchecked Sendable {  // wrongly so for `count`, on purpose
     let list = Mutex<[Int]>([])
     let other = Mutex<[Int]>([])
     var count = 0
@@ -29,8 +29,8 @@ final class Shared: @unchecked Sendable {  // wrongly so for `count`, on purpose
 }
 
 @main
-enum Probe {
-    static let shared = Shared()
+enum RaceProbe {
+    static let shared = SharedCount()
 
     static func main() {
         let threads = (0..<4).map { number in
@@ -38,7 +38,7 @@ enum Probe {
             pthread_create(
                 &thread, nil,
                 { number in
-                    Probe.shared.work(Int(bitPattern: number))
+                    RaceProbe.shared.work(Int(bitPattern: number))
                     return nil
                 }, UnsafeMutableRawPointer(bitPattern: number))
             return thread

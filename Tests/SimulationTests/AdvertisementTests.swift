@@ -20,11 +20,11 @@ import Wire
         return try draw(drawing)
     }
 
-    private func host(_ advertised: String) throws -> Host {
-        Host(topology: try drawn(advertised), state: TableState())
+    private func host(_ advertised: String) throws -> TestHost {
+        TestHost(topology: try drawn(advertised), state: TableState())
     }
 
-    private func ask(_ host: Host, from source: String, hops: UInt8 = 255, at name: String = "t/a/one") -> Verdict {
+    private func ask(_ host: TestHost, from source: String, hops: UInt8 = 255, at name: String = "t/a/one") -> Verdict {
         let all = IPv6Address.allRouters
         return host.send(
             Frame.icmp(
@@ -104,7 +104,7 @@ import Wire
 
     @Test func `each port of the host's bridges is told now and then, and nothing where nothing is said`() throws {
         let drawing = try drawn("{ prefix: \"fd00:1::/64\" }")
-        let host = Host(topology: drawing, state: TableState())
+        let host = TestHost(topology: drawing, state: TableState())
         var schedule = AdvertisementSchedule()
         schedule.note(host.fabric, now: 0)
         #expect(schedule.due(host.fabric, now: 0).isEmpty)
@@ -117,7 +117,7 @@ import Wire
         }
         // Three times before what is known is over, and not all the time.
         #expect(zip([1] + times, times).allSatisfy { (300...600).contains($1 - $0) } && times.last! > 3000)
-        let quiet = Host(topology: try draw(Drawings.threeNetworks), state: TableState())
+        let quiet = TestHost(topology: try draw(Drawings.threeNetworks), state: TableState())
         var other = AdvertisementSchedule()
         other.note(quiet.fabric, now: 0)
         #expect(other.next == .max)
@@ -127,7 +127,7 @@ import Wire
         throws
     {
         let drawing = try drawn("{ prefix: \"fd00:1::/64\" }")
-        let host = Host(topology: drawing, state: TableState())
+        let host = TestHost(topology: drawing, state: TableState())
         var schedule = AdvertisementSchedule()
         schedule.note(host.fabric, now: 0)
         #expect(!schedule.due(host.fabric, now: second).isEmpty)
@@ -135,13 +135,13 @@ import Wire
         var topology = drawing
         topology.bridges[try #require(DevicePath("t/b"))]?.isEnabled = false
         topology.ports[try #require(PortPath("t/a/two"))]?.isEnabled = true
-        schedule.note(Host(topology: topology, state: TableState()).fabric, now: 2 * second)
+        schedule.note(TestHost(topology: topology, state: TableState()).fabric, now: 2 * second)
         #expect(schedule.next == later)
         var count = 0
         for step in 0..<30 {
             let now = 2 * second + UInt64(step) * second / 10
             topology.bridges[try #require(DevicePath("t/a"))]?.advertised[0].mtu = 1300 + step
-            let other = Host(topology: topology, state: TableState())
+            let other = TestHost(topology: topology, state: TableState())
             schedule.note(other.fabric, now: now)
             if !schedule.due(other.fabric, now: now).isEmpty { count += 1 }
         }
@@ -152,7 +152,7 @@ import Wire
         throws
     {
         let drawing = try drawn("[{ prefix: \"fd00:1::/64\" }, { prefix: \"fd00:7::/64\" }]")
-        let host = Host(topology: drawing, state: TableState())
+        let host = TestHost(topology: drawing, state: TableState())
         let bridge = try #require(DevicePath("t/a"))
         func told(_ change: (inout Topology) -> Void) -> [[[UInt8]]] {
             var schedule = AdvertisementSchedule()
@@ -160,7 +160,7 @@ import Wire
             _ = schedule.due(host.fabric, now: second)
             var topology = drawing
             change(&topology)
-            let other = Host(topology: topology, state: TableState())
+            let other = TestHost(topology: topology, state: TableState())
             schedule.note(other.fabric, now: 2 * second)
             return (3..<30).compactMap { schedule.due(other.fabric, now: $0 * second).first?.frames }
         }
@@ -181,7 +181,7 @@ import Wire
         #expect(Set(off.joined().flatMap(prefixes)) == ["1:there", "7:there"])
         var topology = drawing
         topology.routers[try #require(DevicePath("t/gw"))]?.isEnabled = false
-        let asked = self.ask(Host(topology: topology, state: TableState()), from: "fe80::1")
+        let asked = self.ask(TestHost(topology: topology, state: TableState()), from: "fe80::1")
         #expect(host.answers(asked).allSatisfy { lifetime($0.frame) == 0 })
     }
 
@@ -190,7 +190,7 @@ import Wire
     {
         let drawing = try drawn(
             "{ prefix: \"fd00:1::/64\", dns: [\"fd00:1::53\", \"fd00:1::54\"], search: [one.example, two.example] }")
-        let host = Host(topology: drawing, state: TableState())
+        let host = TestHost(topology: drawing, state: TableState())
         var schedule = AdvertisementSchedule()
         schedule.note(host.fabric, now: 0)
         _ = schedule.due(host.fabric, now: second)
@@ -198,7 +198,7 @@ import Wire
         let bridge = try #require(DevicePath("t/a"))
         topology.bridges[bridge]?.advertised[0].nameServers = [address("fd00:1::54")]
         topology.bridges[bridge]?.advertised[0].search = ["two.example"]
-        let other = Host(topology: topology, state: TableState())
+        let other = TestHost(topology: topology, state: TableState())
         schedule.note(other.fabric, now: 2 * second)
         let told = (3..<30).compactMap { schedule.due(other.fabric, now: $0 * second).first?.frames }
         #expect(told.count == 3)
@@ -231,7 +231,7 @@ import Wire
             one.search = (0..<8).map { "\(name).\(name).\(name).d\($0)" }
             return one
         }
-        let full = Host(topology: topology, state: TableState())
+        let full = TestHost(topology: topology, state: TableState())
         for out in full.answers(ask(full, from: "fe80::1")) {
             #expect(out.frame.count <= 14 + 1280)
             #expect(options(out.frame)[31]?.first.map { $0.count > 500 } ?? true)

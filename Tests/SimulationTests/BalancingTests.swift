@@ -33,8 +33,8 @@ import Wire
                 """)
     }
 
-    private func host(_ pool: String, _ state: TableState = TableState()) throws -> Host {
-        let host = Host(topology: try draw(drawing(pool)), state: state)
+    private func host(_ pool: String, _ state: TableState = TableState()) throws -> TestHost {
+        let host = TestHost(topology: try draw(drawing(pool)), state: state)
         host.state.lease("t/gw", address("10.0.1.1"), [32, 33, 600])
         // Members that the drawing has no machine for are there all the same.
         for (name, port) in (1...99).map({ ("10.0.1.\($0)", "t/gw/a") }) + (1...99).map({ ("fd00:1::\($0)", "t/gw/a") })
@@ -55,7 +55,7 @@ import Wire
     }
 
     private func ask(
-        _ host: Host, from client: String = "203.0.113.99", _ port: UInt16, _ asked: UInt16 = 80,
+        _ host: TestHost, from client: String = "203.0.113.99", _ port: UInt16, _ asked: UInt16 = 80,
         _ ip: UInt8 = IPProtocol.tcp, flags: UInt8 = 2
     ) -> Carried {
         host.carry(
@@ -172,7 +172,7 @@ import Wire
     // MARK: - Which member
 
     /// How many of so many connections each member got.
-    private func shares(_ host: Host, _ count: Int, clients: Int = 1) -> [IPAddress: Int] {
+    private func shares(_ host: TestHost, _ count: Int, clients: Int = 1) -> [IPAddress: Int] {
         var shares: [IPAddress: Int] = [:]
         for number in 0..<count {
             let client = IPAddress(IPv4Address(bits: 0xc633_6400 | UInt32(1 + number % clients)))
@@ -333,8 +333,8 @@ import Wire
             let new = try draw(drawing(pool))
             fabric = Fabric(new, after: fabric, TopologyDifference(from: before, to: new))
             before = new
-            let patched = Host(fabric, state)
-            let fresh = Host(topology: new, state: state)
+            let patched = TestHost(fabric, state)
+            let fresh = TestHost(topology: new, state: state)
             for number in 1...20 {
                 for host in [patched, fresh] {
                     host.state.set(

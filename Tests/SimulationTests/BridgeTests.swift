@@ -15,7 +15,7 @@ import Wire
 
     @Test func `a frame for a declared station goes to its port and reads no more than Ethernet`() throws {
         // By its interface the port surely leads to a machine, so no tunnel packet for a host can leave there.
-        let host = try Host(Drawings.bridge.replacing("interface: far", with: "interface: tap3"))
+        let host = try TestHost(Drawings.bridge.replacing("interface: far", with: "interface: tap3"))
         let verdict = host.send(host.ping("t/b/one", to: "10.0.1.3", via: "t/b/far"), at: "t/b/one")
         #expect(host.outputs(verdict) == ["h2 t/b/far"])
         #expect(verdict.isCacheable)
@@ -25,13 +25,13 @@ import Wire
     }
 
     @Test func `a broadcast goes to every other port here and once to each other host`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         let verdict = host.send(frame(0x0e00_0000_0001, .broadcast), at: "t/b/one")
         #expect(host.outputs(verdict) == ["t/b/two", "h2 flood t/b"])
     }
 
     @Test func `an unknown station is flooded until it is learned`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         let stranger = MACAddress(bits: 0x0e00_0000_0099)
         let first = host.send(frame(0x0e00_0000_0001, stranger), at: "t/b/one")
         #expect(host.outputs(first).count == 2)
@@ -45,7 +45,7 @@ import Wire
     }
 
     @Test func `requests for declared addresses are answered from the topology`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         let arp = Frame.arp(
             operation: 1, sender: (host.mac("t/b/one"), try #require(address("10.0.1.1").v4)),
             target: (.zero, try #require(address("10.0.1.3").v4)), etherDestination: .broadcast)
@@ -65,7 +65,7 @@ import Wire
     }
 
     @Test func `a request for an address that nobody declared is flooded`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         let arp = Frame.arp(
             operation: 1, sender: (host.mac("t/b/one"), try #require(address("10.0.1.1").v4)),
             target: (.zero, try #require(address("10.0.1.77").v4)), etherDestination: .broadcast)
@@ -73,7 +73,7 @@ import Wire
     }
 
     @Test func `what is too big for the tunnel is answered where it may not be fragmented`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         var big = Frame.udp(
             etherSource: host.mac("t/b/one"), etherDestination: host.mac("t/b/far"), source: address("10.0.1.1"),
             destination: address("10.0.1.3"), sourcePort: 1, destinationPort: 2,
@@ -90,14 +90,14 @@ import Wire
     }
 
     @Test func `frames of no sane sender are dropped`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         #expect(host.send(frame(0x0100_0000_0001, .broadcast), at: "t/b/one").drop == .badSource)
         #expect(host.send(frame(0, .broadcast), at: "t/b/one").drop == .badSource)
         #expect(host.send(frame(0x0e00_0000_0009, host.mac("t/b/one")), at: "t/b/one").drop == .sameSegment)
     }
 
     @Test func `VLANs keep ports apart, tags come and go as ports want them`() throws {
-        let host = try Host(Drawings.vlans)
+        let host = try TestHost(Drawings.vlans)
         let station = MACAddress(bits: 0x0e00_0000_7777)
         func tags(_ verdict: Verdict) -> [String: UInt16] {
             Dictionary(
@@ -123,13 +123,13 @@ import Wire
     }
 
     @Test func `a tag that says only a priority, or the native VLAN, hides no other tag`() throws {
-        let host = try Host(Drawings.vlans)
+        let host = try TestHost(Drawings.vlans)
         let plain = frame(0x0e00_0000_7777, .broadcast)
         let hidden = Frame.tagged(Frame.tagged(plain, vlan: 20), vlan: 0)
         #expect(host.send(hidden, at: "t/v/plain").drop == .vlanNotAllowed)
         #expect(host.send(hidden, at: "t/v/trunk").drop == .vlanNotAllowed)
         // The native VLAN of a trunk leaves without its tag: what is behind it must not speak instead.
-        let other = try Host(Drawings.vlans, host: "h2")
+        let other = try TestHost(Drawings.vlans, host: "h2")
         let native = Frame.tagged(Frame.tagged(plain, vlan: 20), vlan: 30)
         #expect(!other.outputs(other.send(native, at: "t/v/all")).contains("t/v/all"))
         #expect(!host.outputs(host.send(native, at: "t/v/trunk")).contains("t/v/all"))
@@ -139,7 +139,7 @@ import Wire
     }
 
     @Test func `what is behind more tags is not answered from the topology`() throws {
-        let host = try Host(Drawings.bridge)
+        let host = try TestHost(Drawings.bridge)
         let request = Frame.arp(
             operation: 1, sender: (host.mac("t/b/one"), IPv4Address(bits: 0x0a00_0101)),
             target: (.zero, IPv4Address(bits: 0x0a00_0102)), etherDestination: .broadcast)
@@ -152,7 +152,7 @@ import Wire
     @Test func `a flood reaches every one of many linked bridges`() throws {
         let count = 150
         let links = (0..<count).map { "b\($0): { ports: { p: { host: h1, interface: p\($0) } } }" }
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
@@ -168,7 +168,7 @@ import Wire
     }
 
     @Test func `a router joins two VLANs`() throws {
-        let host = try Host(Drawings.vlans)
+        let host = try TestHost(Drawings.vlans)
         let verdict = host.send(host.ping("t/v/ten", to: "10.20.0.9", via: "t/r/v"), at: "t/v/ten")
         #expect(host.outputs(verdict) == ["t/w/leaf"])
         let header = try #require(verdict.headers.last).key
@@ -177,7 +177,7 @@ import Wire
     }
 
     @Test func `a key that arrives by tunnel stands for its port, a flood key for all ports in the VLAN`() throws {
-        let host = try Host(Drawings.vlans, host: "h2")
+        let host = try TestHost(Drawings.vlans, host: "h2")
         var simulator = Simulator(fabric: host.fabric, state: host.state)
         let bridge = try #require(host.fabric.topology.bridges[DevicePath(tenant: "t", name: "v")])
         func arrive(_ frame: [UInt8], _ key: UInt32) -> [String: UInt16] {
@@ -204,7 +204,7 @@ import Wire
     }
 
     @Test func `one packet that is too long for a VXLAN port is no flow that stops the others`() throws {
-        let host = try Host(
+        let host = try TestHost(
             """
             tunnel: gre
             hosts: { h1: { address: 192.0.2.1 } }

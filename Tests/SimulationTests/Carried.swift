@@ -29,7 +29,7 @@ struct Carried {
     }
 }
 
-extension Host {
+extension TestHost {
     /// Takes a frame through the virtual network as an agent does: what it taught is kept, what devices made goes on its way,
     /// and the frame comes out with what flows write.
     ///

@@ -128,11 +128,11 @@ private final class Table {
             routers: { gw: { links: [{ bridge: a, mac: "0e:00:00:00:aa:01" }, { bridge: b, mac: "0e:00:00:00:bb:01" }] } }
         """
 
-    private func learn(_ verdict: Verdict, _ host: Host) {
+    private func learn(_ verdict: Verdict, _ host: TestHost) {
         for learned in verdict.learned { host.state.learn(learned) }
     }
 
-    private func udp(_ host: Host, back: Bool = false, ttl: UInt8 = 64) -> [UInt8] {
+    private func udp(_ host: TestHost, back: Bool = false, ttl: UInt8 = 64) -> [UInt8] {
         let (vm, db) = (address("10.0.1.11"), address("10.0.2.21"))
         return Frame.udp(
             etherSource: host.mac(back ? "t/b/db" : "t/a/vm"), etherDestination: host.mac(back ? "t/gw/b" : "t/gw/a"),
@@ -141,7 +141,7 @@ private final class Table {
     }
 
     @Test func `an answer comes in behind its question, and not before`() throws {
-        let host = try Host(Self.guarded)
+        let host = try TestHost(Self.guarded)
         #expect(host.send(udp(host, back: true), at: "t/b/db").drop == .filtered)
         let question = host.send(udp(host), at: "t/a/vm")
         #expect(host.outputs(question) == ["t/b/db"])
@@ -154,7 +154,7 @@ private final class Table {
     }
 
     @Test func `what a router says of a packet that it stopped reaches the sender through its filter`() throws {
-        let host = try Host(Self.guarded)
+        let host = try TestHost(Self.guarded)
         let stopped = host.send(udp(host, ttl: 1), at: "t/a/vm")
         #expect(stopped.drop == .ttlExceeded)
         #expect(stopped.learned.allSatisfy { if case .connection = $0 { false } else { true } })
@@ -176,7 +176,7 @@ private final class Table {
     }
 
     @Test func `a rejected connection is reset in the name of whom it was for`() throws {
-        let host = try Host(Self.guarded)
+        let host = try TestHost(Self.guarded)
         let verdict = host.send(
             Frame.tcp(
                 etherSource: host.mac("t/a/vm"), etherDestination: host.mac("t/gw/a"), source: address("10.0.1.11"),

@@ -12,8 +12,8 @@ import Wire
     private let client = MACAddress(bits: 0x0200_0000_0011)
     private let router = MACAddress(bits: 0x0e00_0000_aa01)
 
-    private func host(_ dhcp: String) throws -> Host {
-        try Host(
+    private func host(_ dhcp: String) throws -> TestHost {
+        try TestHost(
             """
             tunnel: vxlan
             hosts: { h1: { address: 192.0.2.1 } }
@@ -42,7 +42,7 @@ import Wire
 
     /// A client's message as the relay sends it, and the answer, as a frame.
     private func relay(
-        _ kind: DHCPMessage.Kind, _ options: [UInt8: [UInt8]], by relay: String = "10.0.1.11", _ host: Host
+        _ kind: DHCPMessage.Kind, _ options: [UInt8: [UInt8]], by relay: String = "10.0.1.11", _ host: TestHost
     ) throws -> [UInt8] {
         var message = DHCPMessage(kind, isRequest: true, transaction: 7, mac: client)
         message.options = options

@@ -63,7 +63,7 @@ import Wire
     }
 
     /// The answer to a frame, and how it comes.
-    private func answer(_ host: Host, _ frame: [UInt8], at port: String) -> (message: DHCPMessage, key: FlowKey)? {
+    private func answer(_ host: TestHost, _ frame: [UInt8], at port: String) -> (message: DHCPMessage, key: FlowKey)? {
         let verdict = host.send(frame, at: port)
         for learned in verdict.learned { host.state.learn(learned) }
         #expect(!verdict.isCacheable && verdict.outputs.isEmpty)
@@ -73,7 +73,7 @@ import Wire
     }
 
     /// Asks for an address and takes it, as a machine does.
-    private func lease(_ host: Host, _ mac: MACAddress, at port: String, asks: String? = nil) -> String? {
+    private func lease(_ host: TestHost, _ mac: MACAddress, at port: String, asks: String? = nil) -> String? {
         let hint = asks.map { [Option.requestedAddress: bytes($0)] } ?? [:]
         guard let (offer, _) = answer(host, frame(.discover, mac, hint), at: port), offer.kind == .offer else {
             return nil
@@ -87,7 +87,7 @@ import Wire
     }
 
     @Test func `a machine gets its port's address with all that is said of its network, whatever filters say`() throws {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let (offer, key) = try #require(answer(host, frame(.discover, mac("0e:00:00:00:0a:01")), at: "t/a/vm"))
         #expect(offer.kind == .offer && !offer.isRequest && offer.transaction == 0x1234_5678)
         #expect("\(offer.yourAddress)" == "10.0.1.11" && "\(offer.bootServer)" == "10.0.1.69")
@@ -122,7 +122,7 @@ import Wire
 
     @Test func `tunnels leave less room, and machines are told so`() throws {
         let two = "h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 }"
-        let host = try Host(drawing("true", hosts: two))
+        let host = try TestHost(drawing("true", hosts: two))
         let (offer, _) = try #require(answer(host, frame(.discover, mac("0e:00:00:00:0a:01")), at: "t/a/vm"))
         #expect(offer.options[Option.mtu] == [5, 170], "1450")
     }
@@ -130,7 +130,7 @@ import Wire
     @Test func `machines without an address of their own get those of the ranges, each its own, until none is left`()
         throws
     {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let names = (1...3).map { "02:00:00:00:00:1\($0)" }
         let given = names.map { lease(host, mac($0), at: "t/a/any") }
         #expect(Set(given) == ["10.0.1.100", "10.0.1.101", "10.0.1.200"])
@@ -145,7 +145,7 @@ import Wire
     }
 
     @Test func `a machine that asks for an address gets it if it is free, and another one otherwise`() throws {
-        let host = try Host(drawing("{ range: 10.0.1.100-10.0.1.149 }"))
+        let host = try TestHost(drawing("{ range: 10.0.1.100-10.0.1.149 }"))
         #expect(lease(host, mac("02:00:00:00:00:11"), at: "t/a/any", asks: "10.0.1.117") == "10.0.1.117")
         let other = lease(host, mac("02:00:00:00:00:12"), at: "t/a/any", asks: "10.0.1.117")
         #expect(other != nil && other != "10.0.1.117")
@@ -154,7 +154,7 @@ import Wire
     }
 
     @Test func `a lease is renewed by its machine alone, asked at the server or at all`() throws {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let (one, two) = (mac("02:00:00:00:00:11"), mac("02:00:00:00:00:12"))
         let own = try #require(lease(host, one, at: "t/a/any"))
         let server = (mac: mac("0e:00:00:00:aa:01"), address: "10.0.1.1")
@@ -170,7 +170,7 @@ import Wire
     @Test func `a machine that comes from elsewhere is told that its address is none here; one that is known goes on`()
         throws
     {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let one = mac("02:00:00:00:00:11")
         func reboot(_ mac: MACAddress, _ had: String, at port: String = "t/a/any") -> DHCPMessage.Kind? {
             answer(host, frame(.request, mac, [Option.requestedAddress: bytes(had)]), at: port)?.message.kind
@@ -185,7 +185,7 @@ import Wire
     }
 
     @Test func `an address that is given back is free, and one that was found in use is given to nobody`() throws {
-        let host = try Host(drawing("{ range: 10.0.1.100-10.0.1.101 }"))
+        let host = try TestHost(drawing("{ range: 10.0.1.100-10.0.1.101 }"))
         let (one, two) = (mac("02:00:00:00:00:11"), mac("02:00:00:00:00:12"))
         let first = try #require(lease(host, one, at: "t/a/any"))
         let second = try #require(lease(host, two, at: "t/a/any"))
@@ -200,7 +200,7 @@ import Wire
     }
 
     @Test func `where the bridge answers for names no machine is put`() throws {
-        let host = try Host(
+        let host = try TestHost(
             drawing("{ range: 10.0.1.100-10.0.1.101 }\n        dns: { server: 10.0.1.100 }"))
         #expect(lease(host, mac("02:00:00:00:00:11"), at: "t/a/any") == "10.0.1.101")
         #expect(lease(host, mac("02:00:00:00:00:12"), at: "t/a/any") == nil)
@@ -208,7 +208,7 @@ import Wire
 
     @Test func `who takes another server's offer is left alone, and who asks for the rest only gets no address`() throws
     {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let one = mac("02:00:00:00:00:11")
         let other = host.send(
             frame(.request, one, [Option.requestedAddress: bytes("10.0.1.100"), Option.server: bytes("10.0.1.99")]),
@@ -225,7 +225,7 @@ import Wire
         let text = drawing("{ range: 10.0.1.100-10.0.1.109 }").replacing(
             "mac: \"0e:00:00:00:0a:03\" }", with: "mac: \"0e:00:00:00:0a:03\", security: [closed] }"
         ).replacing("chains:", with: "securityGroups: { closed: {} }\n    chains:")
-        let host = try Host(text)
+        let host = try TestHost(text)
         let (own, other) = (mac("0e:00:00:00:0a:03"), mac("02:00:00:00:00:11"))
         var spoofed = frame(.discover, other)
         spoofed.replaceSubrange(6..<12, with: [0x02, 0, 0, 0, 0, 0x77])
@@ -241,7 +241,7 @@ import Wire
     @Test func `a bridge that gives addresses from now on gives them where filters stopped all before`() throws {
         let before = try draw(drawing("false"))
         let after = try draw(drawing("true"))
-        let stopped = Host(topology: before, state: TableState()).send(
+        let stopped = TestHost(topology: before, state: TableState()).send(
             frame(.discover, mac("0e:00:00:00:0a:01")), at: "t/a/vm")
         #expect(stopped.drop == .filtered && stopped.isCacheable)
         let changed = TopologyDifference(from: before, to: after).tags(from: before, to: after)
@@ -249,7 +249,7 @@ import Wire
     }
 
     @Test func `one machine has one address, and blocks none that it was not given`() throws {
-        let host = try Host(drawing("{ range: 10.0.1.100-10.0.1.109 }"))
+        let host = try TestHost(drawing("{ range: 10.0.1.100-10.0.1.109 }"))
         let one = mac("02:00:00:00:00:11")
         let own = try #require(lease(host, one, at: "t/a/any"))
         let other = own == "10.0.1.100" ? "10.0.1.101" : "10.0.1.100"
@@ -261,7 +261,7 @@ import Wire
     }
 
     @Test func `the router that only machines know keeps its address, and a disabled bridge gives none`() throws {
-        func arp(_ host: Host, _ target: String, sender: String = "10.0.1.50") -> Carried? {
+        func arp(_ host: TestHost, _ target: String, sender: String = "10.0.1.50") -> Carried? {
             let asker = mac("0e:00:00:00:0a:02")
             guard let from = address(sender).v4, let to = address(target).v4 else { return nil }
             let verdict = host.send(
@@ -271,18 +271,18 @@ import Wire
         }
         let text = drawing("{ range: 10.0.1.100-10.0.1.109, router: 10.0.1.254 }").replacing(
             "inbound: none", with: "enabled: true")
-        let host = try Host(text)
+        let host = try TestHost(text)
         #expect(arp(host, "10.0.1.254") == nil)
-        let own = try Host(text.replacing("router: 10.0.1.254", with: "server: 10.0.1.2, router: 10.0.1.254"))
+        let own = try TestHost(text.replacing("router: 10.0.1.254", with: "server: 10.0.1.2, router: 10.0.1.254"))
         #expect(arp(own, "10.0.1.2") != nil && arp(own, "10.0.1.2", sender: "0.0.0.0") == nil)
-        let off = try Host(
+        let off = try TestHost(
             drawing("true").replacing("inbound: none\n", with: "enabled: false\n").replacing(
                 ", inbound: none", with: ""))
         #expect(off.send(frame(.discover, mac("02:00:00:00:00:11")), at: "t/a/any").drop == .bridgeDisabled)
     }
 
     @Test func `a relay's clients get addresses of its network, and what it said comes back`() throws {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         let relayed = frame(
             .discover, mac("02:00:00:00:00:11"), [Option.relay: [1, 2, 3, 4]],
             to: (mac("0e:00:00:00:aa:01"), "10.0.1.1"), relay: "10.0.1.11")
@@ -290,7 +290,7 @@ import Wire
         #expect(offer.options[Option.relay] == [1, 2, 3, 4] && "\(offer.relay)" == "10.0.1.11")
         #expect("\(key.ipDestination)" == "10.0.1.11" && key.destinationPort == 67)
         // Of another network than the relay's own server address: that is what it is answered by.
-        let far = try Host(
+        let far = try TestHost(
             drawing("[{ range: 10.0.1.100-10.0.1.109 }, { subnet: 10.0.9.0/24, range: 10.0.9.100-10.0.9.109 }]"))
         func relay(_ kind: DHCPMessage.Kind, _ options: [UInt8: [UInt8]] = [:]) throws -> (DHCPMessage, FlowKey) {
             try #require(
@@ -315,8 +315,8 @@ import Wire
     @Test func `hosts give of their own share first, so that two that are asked at once give none twice`() throws {
         let two = "h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 }"
         let text = drawing("{ range: 10.0.1.100-10.0.1.199 }", hosts: two)
-        let here = try Host(text)
-        let there = try Host(text.replacing("host: h1", with: "host: h2"), host: "h2")
+        let here = try TestHost(text)
+        let there = try TestHost(text.replacing("host: h1", with: "host: h2"), host: "h2")
         var given: [[String]] = [[], []]
         for number in 0..<30 {
             for (place, host) in [here, there].enumerated() {
@@ -329,8 +329,8 @@ import Wire
     }
 
     @Test func `what asks for no address goes its way in flows that are as wide as before`() throws {
-        let plain = try Host(drawing("false").replacing("inbound: none", with: "enabled: true"))
-        let giving = try Host(drawing(full).replacing("inbound: none", with: "enabled: true"))
+        let plain = try TestHost(drawing("false").replacing("inbound: none", with: "enabled: true"))
+        let giving = try TestHost(drawing(full).replacing("inbound: none", with: "enabled: true"))
         let cast = Frame.udp(
             etherSource: mac("0e:00:00:00:0a:01"), etherDestination: mac("0e:00:00:00:0a:02"),
             source: address("10.0.1.11"),
@@ -345,7 +345,7 @@ import Wire
     }
 
     @Test func `whatever bytes come, nothing traps, and nothing but a message is answered`() throws {
-        let host = try Host(drawing(full))
+        let host = try TestHost(drawing(full))
         var random = SeededRandom(seed: SeededRandom.seed)
         let good = frame(
             .discover, mac("02:00:00:00:00:11"), [Option.client: [1, 2, 3], Option.wanted: [1, 3, 6, 15, 121]])

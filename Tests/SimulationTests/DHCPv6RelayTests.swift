@@ -9,8 +9,8 @@ import Wire
 @Suite struct DHCPv6RelayTests {
     private typealias Option = DHCPv6Message.Option
 
-    private func host() throws -> Host {
-        try Host(
+    private func host() throws -> TestHost {
+        try TestHost(
             """
             tunnel: vxlan
             hosts: { h1: { address: 192.0.2.1 } }
@@ -49,7 +49,7 @@ import Wire
 
     /// Sends a message as a relay does that is not told where servers are.
     private func forward(
-        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: Host, at port: String = "t/a/relay"
+        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: TestHost, at port: String = "t/a/relay"
     ) -> Carried {
         let data = message.encoded()
         let servers = DHCPv6Message.siteServers
@@ -63,7 +63,7 @@ import Wire
 
     /// What a client is told behind its relay.
     private func answer(
-        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: Host
+        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: TestHost
     ) throws -> DHCPv6Message {
         let carried = forward(message, link: link, peer: peer, host)
         let answer = try #require(host.answers(carried.verdict).first)

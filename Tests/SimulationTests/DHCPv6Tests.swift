@@ -39,8 +39,8 @@ import Wire
           ntp: ["fd00:1::123"], lease: 7200, bootFile: "tftp://[fd00:1::69]/x", hosts: ["02:00:00:00:00:07 fd00:1::7"] }
         """
 
-    private func host(_ dhcp: String, groups: String = "") throws -> Host {
-        Host(topology: try draw(drawing(dhcp, groups: groups)), state: TableState())
+    private func host(_ dhcp: String, groups: String = "") throws -> TestHost {
+        TestHost(topology: try draw(drawing(dhcp, groups: groups)), state: TableState())
     }
 
     private func name(_ number: UInt8) -> [UInt8] { [0, 2, 0, 0, 0, number] }
@@ -63,7 +63,7 @@ import Wire
         return one
     }
 
-    private func send(_ host: Host, _ bytes: [UInt8], at port: String) -> Verdict {
+    private func send(_ host: TestHost, _ bytes: [UInt8], at port: String) -> Verdict {
         let mac = host.mac(port)
         return host.send(
             Frame.udp(
@@ -73,7 +73,7 @@ import Wire
     }
 
     /// The answer to a message.
-    private func answer(_ host: Host, _ message: DHCPv6Message, at port: String) -> DHCPv6Message? {
+    private func answer(_ host: TestHost, _ message: DHCPv6Message, at port: String) -> DHCPv6Message? {
         let verdict = send(host, message.encoded(), at: port)
         for learned in verdict.learned { host.state.learn(learned) }
         #expect(!verdict.isCacheable && verdict.outputs.isEmpty)
@@ -92,7 +92,7 @@ import Wire
     }
 
     /// Asks for an address and takes it, as a machine does.
-    private func lease(_ host: Host, _ client: UInt8, at port: String, id: UInt32 = 1) -> String? {
+    private func lease(_ host: TestHost, _ client: UInt8, at port: String, id: UInt32 = 1) -> String? {
         guard let offer = answer(host, message(.solicit, client, [.init(id: id)]), at: port),
             offer.kind == .advertise, let one = offer.associations.first, !one.addresses.isEmpty
         else { return nil }

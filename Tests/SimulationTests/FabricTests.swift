@@ -9,7 +9,7 @@ import Wire
 /// A fabric that was made of the one before is the one that would have been made anew.
 @Suite struct FabricTests {
     /// Everything that simulating a frame does, in words, by names.
-    private func story(_ frame: [UInt8], at path: PortPath, _ host: Host) -> [String] {
+    private func story(_ frame: [UInt8], at path: PortPath, _ host: TestHost) -> [String] {
         let verdict = host.send(frame, at: path.description)
         return verdict.trace.map { "\($0.stage) \($0.object): \($0.text)" } + host.outputs(verdict)
             + ["\(verdict.drop.map { "\($0)" } ?? "-") \(verdict.mask.describe(parse(frame)))"]
@@ -40,8 +40,8 @@ import Wire
             fabric = Fabric(next, after: fabric, difference)
             if fabric.lineage == before.lineage { patched += 1 }
             topology = next
-            let one = Host(fabric, state)
-            let other = Host(topology: next, state: state)
+            let one = TestHost(fabric, state)
+            let other = TestHost(topology: next, state: state)
             for key in before.topology.ports.values.map(\.tunnelKey) + before.topology.bridges.values.map(\.floodKey) {
                 #expect(arrival(key, one) == arrival(key, other), "seed \(seed) round \(round) key \(key)")
             }
@@ -84,7 +84,7 @@ import Wire
         #expect(patched > 50, "seed \(seed): hardly a fabric was patched: \(patched)")
     }
 
-    private func arrival(_ key: UInt32, _ host: Host) -> [String] {
+    private func arrival(_ key: UInt32, _ host: TestHost) -> [String] {
         var simulator = Simulator(fabric: host.fabric, state: host.state)
         var layout = PacketLayout()
         layout.networkLength = 20
@@ -93,7 +93,7 @@ import Wire
         return host.outputs(simulator.verdict) + ["\(simulator.verdict.drop.map { "\($0)" } ?? "-")"]
     }
 
-    private func arrivals(_ host: Host) -> [String] {
+    private func arrivals(_ host: TestHost) -> [String] {
         host.fabric.arrivals.map { "\($0.key) \($0.vlan)" }.sorted()
     }
 }

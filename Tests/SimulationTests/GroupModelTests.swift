@@ -36,7 +36,7 @@ import Wire
     private let chosen = ["232.1.1.1", "232.1.1.2"].map(address)
 
     /// An IGMPv3 report of one record with one source: 5 allows, 6 blocks (RFC 3376 section 4.2.12).
-    private func report(_ host: Host, _ port: String, _ type: UInt8, _ group: IPAddress, _ source: IPAddress) -> [UInt8]
+    private func report(_ host: TestHost, _ port: String, _ type: UInt8, _ group: IPAddress, _ source: IPAddress) -> [UInt8]
     {
         var message: [UInt8] = [0x22, 0, 0, 0, 0, 0, 0, 1, type, 0, 0, 1]
         for address in [group, source] {
@@ -51,7 +51,7 @@ import Wire
     }
 
     /// Where a frame comes out, on all hosts.
-    private func delivered(_ frame: [UInt8], at port: String, _ hosts: [String: Host], _ from: String) -> [String] {
+    private func delivered(_ frame: [UInt8], at port: String, _ hosts: [String: TestHost], _ from: String) -> [String] {
         guard let host = hosts[from] else { return [] }
         var found: [String] = []
         for output in host.send(frame, at: port).outputs {
@@ -75,7 +75,7 @@ import Wire
         let topology = try draw(GroupModelTests.drawing)
         let state = TableState()
         let hosts = Dictionary(
-            uniqueKeysWithValues: ["h1", "h2"].map { ($0, Host(topology: topology, state: state, host: $0)) })
+            uniqueKeysWithValues: ["h1", "h2"].map { ($0, TestHost(topology: topology, state: state, host: $0)) })
         let ports = (1...5).map { "t/a/p\($0)" }
         func place(_ port: String) -> String { ["t/a/p4", "t/a/p5"].contains(port) ? "h2" : "h1" }
         func own(_ port: String, _ family: AddressFamily) -> IPAddress {

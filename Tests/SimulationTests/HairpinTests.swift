@@ -37,13 +37,13 @@ import Wire
         """
 
     /// The drawing with one member and more written into it.
-    private func host(_ replaced: (String, String)...) throws -> Host {
+    private func host(_ replaced: (String, String)...) throws -> TestHost {
         var text = HairpinTests.drawing
         for (from, to) in replaced {
             #expect(text.contains(from))
             text = text.replacing(from, with: to)
         }
-        let host = Host(topology: try draw(text), state: TableState())
+        let host = TestHost(topology: try draw(text), state: TableState())
         host.state.lease("t/gw", address("10.0.1.1"), [32, 33])
         return host
     }
@@ -55,14 +55,14 @@ import Wire
 
     /// What a machine sends to the virtual address, or to what else is said.
     private func ask(
-        _ host: Host, _ from: (String, String), _ port: UInt16, _ to: (String, UInt16), _ ip: UInt8 = IPProtocol.tcp,
+        _ host: TestHost, _ from: (String, String), _ port: UInt16, _ to: (String, UInt16), _ ip: UInt8 = IPProtocol.tcp,
         via: String = "t/gw/a"
     ) -> Carried {
         host.carry(host.packet(ip, from.0, from.1, port, to.0, to.1, via: via), at: from.0)
     }
 
     /// What a machine answers, to whoever is there by the name that it was asked by.
-    private func reply(_ host: Host, _ asked: Carried, from place: String, to client: String, flags: UInt8 = 0x12)
+    private func reply(_ host: TestHost, _ asked: Carried, from place: String, to client: String, flags: UInt8 = 0x12)
         -> Carried
     {
         let key = asked.key
@@ -97,7 +97,7 @@ import Wire
 
     @Test func `IPv6 and forwarded ports as well`() throws {
         let host = try host(("{ address: \"fd00:1::12\", port: 3 }, ", ""))
-        let six = Host(topology: host.fabric.topology, state: host.state, host: "h2")
+        let six = TestHost(topology: host.fabric.topology, state: host.state, host: "h2")
         let out = ask(host, ("t/a/one", "fd00:1::11"), 40_000, ("fd00:1::100", 53), IPProtocol.udp)
         #expect(out.key.ipDestination == address("fd00:1::13") && isSeen(out, as: "fd00:1::11"), "\(out.talk)")
         let back = reply(six, out, from: "t/a/three", to: "t/a/one")
@@ -146,7 +146,7 @@ import Wire
         let out = ask(host, one, 40_000, ("10.0.1.100", 80))
         var topology = host.fabric.topology
         topology.routers[DevicePath(tenant: "t", name: "gw")]?.isEnabled = false
-        let off = Host(topology: topology, state: host.state)
+        let off = TestHost(topology: topology, state: host.state)
         #expect(reply(off, out, from: "t/a/two", to: "t/a/one").drop == .routerDisabled)
     }
 
@@ -246,7 +246,7 @@ import Wire
         empty.pools[DevicePath(tenant: "t", name: "six")]?.members = []
         empty.routers[gateway]?.translation.rules = []
         for before in [old, empty] {
-            let host = Host(topology: before, state: TableState())
+            let host = TestHost(topology: before, state: TableState())
             let spoken = host.carry(
                 host.packet(IPProtocol.tcp, "t/a/two", "10.0.1.12", 3, "10.0.1.11", 40000, via: "t/a/one"),
                 at: "t/a/two"
@@ -255,7 +255,7 @@ import Wire
             let difference = TopologyDifference(from: before, to: new)
             #expect(!difference.tags(from: before, to: new).isDisjoint(with: spoken.verdict.tags))
             // Tables that are patched know as much as new ones.
-            let patched = Host(Fabric(new, after: host.fabric, difference), TableState())
+            let patched = TestHost(Fabric(new, after: host.fabric, difference), TableState())
             let out = ask(patched, one, 40000, ("10.0.1.100", 2222))
             #expect(reply(patched, out, from: "t/a/four", to: "t/a/one").talk == "10.0.1.100:2222 > 10.0.1.11:40000")
         }
@@ -268,10 +268,10 @@ import Wire
         var random = SeededRandom(seed: seed)
         let topology = try draw(HairpinTests.drawing)
         let state = TableState()
-        let hosts = ["h1", "h2"].map { Host(topology: topology, state: state, host: $0) }
+        let hosts = ["h1", "h2"].map { TestHost(topology: topology, state: state, host: $0) }
         state.lease("t/gw", address("10.0.1.1"), Array(32...40))
         let machines = ["one", "two", "three", "four", "five"].map { "t/a/\($0)" }
-        func here(_ place: String) -> Host {
+        func here(_ place: String) -> TestHost {
             hosts[["t/a/three", "t/a/five"].contains(place) ? 1 : 0]
         }
         func own(_ place: String, _ family: AddressFamily) -> IPAddress {

@@ -30,8 +30,8 @@ import Wire
                 """)
     }
 
-    private func host(_ topology: Topology) throws -> Host {
-        let host = Host(topology: topology, state: TableState())
+    private func host(_ topology: Topology) throws -> TestHost {
+        let host = TestHost(topology: topology, state: TableState())
         host.state.lease("t/gw", address("10.0.1.1"), [32, 33, 600])
         let port = try #require(PortPath("t/gw/a"))
         for number in 1...99 {
@@ -40,7 +40,7 @@ import Wire
         return host
     }
 
-    private func ask(_ host: Host, from client: String, _ port: UInt16, flags: UInt8 = 2) -> Carried {
+    private func ask(_ host: TestHost, from client: String, _ port: UInt16, flags: UInt8 = 2) -> Carried {
         host.carry(
             host.packet(
                 IPProtocol.tcp, "t/out/client", client, port, "203.0.113.10", 80, via: "t/gw/out", flags: flags),

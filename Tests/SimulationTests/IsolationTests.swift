@@ -53,9 +53,9 @@ import Wire
                 routes: [{ to: 10.0.2.0/24, via: 203.0.113.12 }, { to: 203.0.113.128/28, via: 203.0.113.11 }]
         """
 
-    private let host: Host
+    private let host: TestHost
 
-    init() throws { host = try Host(Self.drawing) }
+    init() throws { host = try TestHost(Self.drawing) }
 
     private func datagram(
         _ from: String, as source: String, _ to: String, _ destination: String, ports: (UInt16, UInt16) = (4000, 53)
@@ -107,7 +107,7 @@ import Wire
 
     @Test func `a forged datagram that a closed group drops doesn't open it either`() throws {
         // A guarded port without addresses may use any.
-        let host = try Host(Self.drawing.replacing("address: 10.0.1.14/24", with: "security: open"))
+        let host = try TestHost(Self.drawing.replacing("address: 10.0.1.14/24", with: "security: open"))
         let forged = datagram("lan/free", as: "10.0.1.13", "lan/shut", "10.0.1.99", ports: (53, 4000))
         let answer = datagram("lan/free", as: "10.0.1.99", "lan/shut", "10.0.1.13")
         for frame in [forged, answer] { #expect(host.carry(frame, at: "acme/lan/free").drop == .filtered) }
@@ -194,7 +194,7 @@ import Wire
                     floating: { 203.0.113.21: 10.0.1.12 }
                   two: { links: [{ bridge: public, address: 203.0.113.12/24 }] }
             """)
-        let host = Host(topology: Self.inNeutron(drawn), state: TableState())
+        let host = TestHost(topology: Self.inNeutron(drawn), state: TableState())
         let (machine, router) = ("\(NeutronResource.tenant)/own/vm", "\(NeutronResource.tenant)/one/own")
         func drop(_ source: String) -> DropReason? {
             host.send(host.ping(machine, to: "8.8.8.8", via: router, source: source), at: machine).drop
@@ -204,7 +204,7 @@ import Wire
     }
 
     @Test func `a router takes no source from a tenant that it routes to another`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         func drop(_ source: String) -> DropReason? {
             host.send(host.ping("t/a/vm", to: "10.3.0.5", via: "t/gw/a", source: source), at: "t/a/vm").drop
         }

@@ -25,14 +25,14 @@ import Wire
         """
     private let own = MACAddress("52:54:00:12:34:56") ?? .zero
 
-    private func question(_ host: Host, _ target: String) -> [UInt8] {
+    private func question(_ host: TestHost, _ target: String) -> [UInt8] {
         Frame.arp(
             operation: 1, sender: (host.mac("t/b/asker"), IPv4Address("10.0.1.1") ?? .init(bits: 0)),
             target: (.zero, IPv4Address(target) ?? .init(bits: 0)), etherDestination: .broadcast)
     }
 
     @Test func `a machine that hasn't sent is asked for its MAC at its port, and nobody else is`() throws {
-        let host = Host(topology: try draw(Self.drawing, isHeard: false), state: TableState())
+        let host = TestHost(topology: try draw(Self.drawing, isHeard: false), state: TableState())
         let near = host.send(question(host, "10.0.1.2"), at: "t/b/asker")
         #expect(host.outputs(near) == ["t/b/mute"] && near.packets.isEmpty && !near.isCacheable)
         let far = host.send(question(host, "10.0.1.3"), at: "t/b/asker")
@@ -50,7 +50,7 @@ import Wire
         var topology = try draw(Self.drawing, isHeard: false)
         let path = try #require(PortPath("t/b/mute"))
         func send(_ mac: MACAddress) -> DropReason? {
-            let host = Host(topology: topology, state: TableState())
+            let host = TestHost(topology: topology, state: TableState())
             let frame = Frame.tcp(
                 etherSource: mac, etherDestination: host.mac("t/b/asker"), source: address("10.0.1.2"),
                 destination: address("10.0.1.1"), sourcePort: 1, destinationPort: 2, flags: 2)
@@ -62,7 +62,7 @@ import Wire
         topology.ports[path]?.learnedAt = 1
         #expect(send(own) == nil)
         #expect(send(MACAddress(bits: own.bits + 1)) == .spoofedMAC)
-        let host = Host(topology: topology, state: TableState())
+        let host = TestHost(topology: topology, state: TableState())
         #expect(host.send(question(host, "10.0.1.2"), at: "t/b/asker").packets.count == 1)
     }
 
@@ -98,7 +98,7 @@ import Wire
     }
 
     @Test func `a router asks a machine that hasn't sent`() throws {
-        let host = Host(topology: try draw(Self.drawing, isHeard: false), state: TableState())
+        let host = TestHost(topology: try draw(Self.drawing, isHeard: false), state: TableState())
         let frame = Frame.tcp(
             etherSource: host.mac("t/b/asker"), etherDestination: host.mac("t/gw/b"), source: address("10.0.1.1"),
             destination: address("10.0.1.2"), sourcePort: 1, destinationPort: 80, flags: 2)

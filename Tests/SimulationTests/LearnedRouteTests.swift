@@ -128,7 +128,7 @@ import Wire
     private static func host(
         _ routes: [(String, String, [String], UInt32)], on name: String = "h1", _ state: TableState = TableState(),
         near: Bool = false
-    ) throws -> Host {
+    ) throws -> TestHost {
         var topology = try draw(drawing)
         topology.routers[DevicePath(tenant: "t", name: "gw")]?.bgp?.prefersNear = near
         for (port, gateway, mac) in [
@@ -138,10 +138,10 @@ import Wire
             state.learn(.neighbor(address(gateway), mac: MACAddress(bits: UInt64(mac)), port: .port(Self.port(port))))
         }
         for port in [32, 33] as [UInt32] { state.lease("t/gw", address("100.64.1.2"), [port]) }
-        return Host(Fabric(topology, localHost: name, learned: learned(routes)), state)
+        return TestHost(Fabric(topology, localHost: name, learned: learned(routes)), state)
     }
 
-    private func send(_ host: Host, _ destination: String, port: UInt16 = 1) -> Verdict {
+    private func send(_ host: TestHost, _ destination: String, port: UInt16 = 1) -> Verdict {
         let mac = host.fabric.topology.ports(of: DevicePath(tenant: "t", name: "gw")).first { $0.path.name == "a" }?.mac
         let isV6 = address(destination).family == .ipv6
         return host.send(
@@ -250,7 +250,7 @@ import Wire
     // MARK: - Daemons
 
     private func outside(
-        _ host: Host, _ protocolNumber: UInt8, _ source: String, _ destination: String,
+        _ host: TestHost, _ protocolNumber: UInt8, _ source: String, _ destination: String,
         _ ports: (UInt16, UInt16) = (0, 0)
     ) -> Verdict {
         let (from, to) = (address(source), address(destination))

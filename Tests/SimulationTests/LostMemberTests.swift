@@ -11,8 +11,8 @@ import Wire
 /// Members of pools on hosts that don't answer.
 @Suite struct LostMemberTests {
     /// The member 10.0.1.12 is on h2. So is 10.0.2.22, behind another router.
-    private func host(_ pool: String) throws -> Host {
-        try Host(
+    private func host(_ pool: String) throws -> TestHost {
+        try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
             tenants:
@@ -39,7 +39,7 @@ import Wire
     }
 
     /// Members that connections from 60 clients go to.
-    private func servers(_ host: Host, _ ipProtocol: UInt8 = IPProtocol.tcp, port: UInt16) -> Set<String> {
+    private func servers(_ host: TestHost, _ ipProtocol: UInt8 = IPProtocol.tcp, port: UInt16) -> Set<String> {
         Set(
             (20..<80).map { client in
                 let frame = host.packet(

@@ -61,7 +61,7 @@ import Wire
                     port: ([nil, nil, 53, 80] as [UInt16?]).randomElement(using: &random) ?? nil,
                     isEnabled: Int.random(in: 0..<5, using: &random) != 0)
             }.filter { !$0.from.isEmpty }
-            let host = try Host(drawing(mirrors))
+            let host = try TestHost(drawing(mirrors))
             for way in ways {
                 let port: UInt16 = Bool.random(using: &random) ? 53 : 123
                 let isRouted = way.points.count > 2

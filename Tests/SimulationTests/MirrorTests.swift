@@ -33,7 +33,7 @@ import Wire
     }
 
     /// Copies as `target: source > destination`, addresses or MACs.
-    private func copies(_ host: Host, _ verdict: Verdict) -> [String] {
+    private func copies(_ host: TestHost, _ verdict: Verdict) -> [String] {
         verdict.copies.map { copy in
             let key = verdict.headers[Int(copy.header)].key
             let place: String
@@ -48,7 +48,7 @@ import Wire
         }
     }
 
-    private func ping(_ host: Host, _ from: String, to: String, via: String? = nil) -> Verdict {
+    private func ping(_ host: TestHost, _ from: String, to: String, via: String? = nil) -> Verdict {
         var frame = host.ping("acme/a/\(from)", to: to, via: via)
         if via == nil,
             let port = host.fabric.topology.ports.values.first(where: {
@@ -61,7 +61,7 @@ import Wire
     }
 
     @Test func `what a port's machine sends and gets is copied, and goes on`() throws {
-        let host = try Host(drawing("{ watch: { from: a/one, to: sec/ids } }"))
+        let host = try TestHost(drawing("{ watch: { from: a/one, to: sec/ids } }"))
         let sent = ping(host, "one", to: "10.0.1.12")
         #expect(host.outputs(sent) == ["acme/a/two"] && sent.isCacheable)
         #expect(copies(host, sent) == ["acme/sec/ids: 10.0.1.11 > 10.0.1.12 ttl 64"])
@@ -71,21 +71,21 @@ import Wire
         #expect(copies(host, ping(host, "two", to: "10.0.1.13")) == [])
         #expect(sent.trace.contains { $0.stage == "mirror" && $0.text.contains("by mirror acme/watch") })
         for (direction, count) in [("in", [1, 0]), ("out", [0, 1])] {
-            let host = try Host(drawing("{ watch: { from: a/one, to: sec/ids, direction: \(direction) } }"))
+            let host = try TestHost(drawing("{ watch: { from: a/one, to: sec/ids, direction: \(direction) } }"))
             let found = [ping(host, "one", to: "10.0.1.12"), ping(host, "two", to: "10.0.1.11")]
             #expect(found.map(\.copies.count) == count)
         }
     }
 
     @Test func `what filters drop is copied where it came in`() throws {
-        let host = try Host(drawing("{ watch: { from: a/shut, to: sec/ids } }"))
+        let host = try TestHost(drawing("{ watch: { from: a/shut, to: sec/ids } }"))
         let dropped = ping(host, "shut", to: "10.0.1.12")
         #expect(dropped.outputs.isEmpty && dropped.drop == .filtered && dropped.isCacheable)
         #expect(copies(host, dropped) == ["acme/sec/ids: 10.0.1.14 > 10.0.1.12 ttl 64"])
     }
 
     @Test func `copies are as the packet is at that point`() throws {
-        let host = try Host(
+        let host = try TestHost(
             drawing("{ before: { from: gw/a, to: sec/ids }, behind: { from: gw/b, to: sec/ids2, direction: out } }"))
         let sent = host.send(
             host.ping("acme/a/one", to: "10.0.2.21", via: "acme/gw/a"), at: "acme/a/one")
@@ -95,7 +95,7 @@ import Wire
                 "acme/sec/ids: 10.0.1.11 > 10.0.2.21 ttl 64", "h2 acme/sec/ids2: 10.0.1.11 > 10.0.2.21 ttl 63",
             ])
         // Tags are those of the port.
-        let tagged = try Host(drawing("{ watch: { from: [a/tagged, a/trunk], to: sec/ids } }"))
+        let tagged = try TestHost(drawing("{ watch: { from: [a/tagged, a/trunk], to: sec/ids } }"))
         let frame = Frame.udp(
             etherSource: tagged.mac("acme/a/tagged"), etherDestination: MACAddress(bits: 0x0e99_0000_0001),
             source: address("10.0.7.1"), destination: address("10.0.7.2"), sourcePort: 1, destinationPort: 2, data: [])
@@ -104,7 +104,7 @@ import Wire
     }
 
     @Test func `a device is all that comes into it, once`() throws {
-        let host = try Host(
+        let host = try TestHost(
             drawing("{ watch: { from: [a, gw], to: erspan 203.0.113.9 session 5, length: 96, limit: 10M } }"))
         let broadcast = host.send(
             Frame.udp(
@@ -118,7 +118,7 @@ import Wire
     }
 
     @Test func `conditions say which, and what they read tells flows apart`() throws {
-        let host = try Host(
+        let host = try TestHost(
             drawing(
                 "{ watch: { from: a/one, to: sec/ids, match: [{ protocol: tcp, destinationPort: 443 }, { destination: 10.0.1.13 }] } }"
             ))
@@ -135,18 +135,18 @@ import Wire
     }
 
     @Test func `while the target is not there nothing is sent, and it costs no flow its way`() throws {
-        let host = try Host(drawing("{ watch: { from: a/one, to: sec/ids2 } }"))
+        let host = try TestHost(drawing("{ watch: { from: a/one, to: sec/ids2 } }"))
         #expect(copies(host, ping(host, "one", to: "10.0.1.12")) == ["h2 acme/sec/ids2: 10.0.1.11 > 10.0.1.12 ttl 64"])
         host.state.dead.withLock { $0 = [.host("h2")] }
         let sent = ping(host, "one", to: "10.0.1.12")
         #expect(sent.copies.isEmpty && host.outputs(sent) == ["acme/a/two"])
         #expect(sent.tags.contains(.path(host: .host("h2"))))
-        let off = try Host(drawing("{ watch: { from: a/one, to: sec/ids, enabled: false } }"))
+        let off = try TestHost(drawing("{ watch: { from: a/one, to: sec/ids, enabled: false } }"))
         #expect(ping(off, "one", to: "10.0.1.12").copies.isEmpty)
     }
 
     @Test func `what floods to a port elsewhere that is copied is sent to it alone`() throws {
-        let host = try Host(drawing("{ watch: { from: a/far, to: sec/ids } }"))
+        let host = try TestHost(drawing("{ watch: { from: a/far, to: sec/ids } }"))
         let broadcast = host.send(
             Frame.udp(
                 etherSource: host.mac("acme/a/one"), etherDestination: .broadcast, source: address("10.0.1.11"),
@@ -166,10 +166,10 @@ import Wire
             let topology = try draw(drawing(mirrors))
             let difference = TopologyDifference(from: current.topology, to: topology)
             let tags = difference.tags(from: current.topology, to: topology)
-            let before = Host(current, TableState())
+            let before = TestHost(current, TableState())
             current = Fabric(topology, after: current, difference)
-            let fresh = Host(Fabric(topology, localHost: "h1"), TableState())
-            let patched = Host(current, TableState())
+            let fresh = TestHost(Fabric(topology, localHost: "h1"), TableState())
+            let patched = TestHost(current, TableState())
             for (from, to) in [("one", "10.0.1.12"), ("one", "10.0.1.13"), ("two", "10.0.1.11")] {
                 let now = ping(patched, from, to: to)
                 #expect(copies(patched, now) == copies(fresh, ping(fresh, from, to: to)))

@@ -9,7 +9,7 @@ import Wire
 
 /// Groups reach members only.
 @Suite struct MulticastTests {
-    private func hosts(_ multicast: String = "true") throws -> (h1: Host, h2: Host) {
+    private func hosts(_ multicast: String = "true") throws -> (h1: TestHost, h2: TestHost) {
         let topology = try draw(
             """
             hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 }, h3: { address: 192.0.2.3 } }
@@ -38,20 +38,20 @@ import Wire
                       trunk: { host: h1, interface: t4, trunk: [7, 8], mac: "0e:00:00:00:00:04" }
             """)
         let state = TableState()
-        return (Host(topology: topology, state: state), Host(topology: topology, state: state, host: "h2"))
+        return (TestHost(topology: topology, state: state), TestHost(topology: topology, state: state, host: "h2"))
     }
 
     /// Outputs in order of name.
-    private func outputs(_ host: Host, _ verdict: Verdict) -> [String] { host.outputs(verdict).sorted() }
+    private func outputs(_ host: TestHost, _ verdict: Verdict) -> [String] { host.outputs(verdict).sorted() }
 
-    private func say(_ host: Host, _ port: String, _ frame: [UInt8]) -> Verdict {
+    private func say(_ host: TestHost, _ port: String, _ frame: [UInt8]) -> Verdict {
         let verdict = host.send(frame, at: port)
         #expect(!verdict.isCacheable)
         for learned in verdict.learned { host.state.learn(learned) }
         return verdict
     }
 
-    private func join(_ host: Host, _ port: String, _ group: String, isJoin: Bool = true) -> Verdict {
+    private func join(_ host: TestHost, _ port: String, _ group: String, isJoin: Bool = true) -> Verdict {
         say(
             host, port,
             Frame.groupReport(
@@ -60,7 +60,7 @@ import Wire
     }
 
     private func data(
-        _ host: Host, to group: String, from source: String = "10.0.1.1", at port: String = "acme/a/sender"
+        _ host: TestHost, to group: String, from source: String = "10.0.1.1", at port: String = "acme/a/sender"
     ) -> Verdict {
         host.send(
             Frame.udp(
@@ -96,7 +96,7 @@ import Wire
         // No flow is there before the first packet, which is asked about.
         #expect(!h2.fabric.arrivals.contains { $0.key == key })
         // What is filtered for one port alone is sent to it alone.
-        let h3 = Host(topology: h1.fabric.topology, state: h1.state, host: "h3")
+        let h3 = TestHost(topology: h1.fabric.topology, state: h1.state, host: "h3")
         _ = join(h3, "acme/a/guarded", "239.1.1.2")
         #expect(outputs(h1, data(h1, to: "239.1.1.2")) == ["acme/b/beyond", "h3 acme/a/guarded"])
     }
@@ -146,7 +146,7 @@ import Wire
         #expect(join(quiet, "acme/a/near", "239.1.1.1", isJoin: false).packets.isEmpty)
     }
 
-    private func report(_ host: Host, _ port: String, _ records: [UInt8], count: UInt8 = 1) -> Verdict {
+    private func report(_ host: TestHost, _ port: String, _ records: [UInt8], count: UInt8 = 1) -> Verdict {
         var message: [UInt8] = [0x22, 0, 0, 0, 0, 0, 0, count] + records
         let sum = message.withUnsafeBytes { InternetChecksum.of($0) }
         (message[2], message[3]) = (UInt8(sum >> 8), UInt8(sum & 0xff))
@@ -215,7 +215,7 @@ import Wire
     @Test func `machines are asked from an address of their bridge, and where routers may be once those have asked`()
         throws
     {
-        func asked(_ more: String, _ router: String = "") throws -> (host: Host, frames: [[String: [UInt8]]]) {
+        func asked(_ more: String, _ router: String = "") throws -> (host: TestHost, frames: [[String: [UInt8]]]) {
             let topology = try draw(
                 """
                 hosts: { h1: { address: 192.0.2.1 } }
@@ -231,7 +231,7 @@ import Wire
                           outside: { host: h1, interface: o }
                     \(router)
                 """)
-            let host = Host(topology: topology, state: TableState())
+            let host = TestHost(topology: topology, state: TableState())
             var schedule = GroupSchedule()
             schedule.note(host.fabric, now: 0)
             let frames = [UInt64(1), 40, 200].map { second -> [String: [UInt8]] in

@@ -11,8 +11,8 @@ import Wire
 @Suite struct NameTests {
     private typealias RecordType = DNSQuery.RecordType
 
-    private func host(_ dns: String = "true", extra: String = "") throws -> Host {
-        try Host(
+    private func host(_ dns: String = "true", extra: String = "") throws -> TestHost {
+        try TestHost(
             """
             tunnel: vxlan
             hosts: { h1: { address: 192.0.2.1 } }
@@ -41,7 +41,7 @@ import Wire
     }
 
     private func ask(
-        _ host: Host, _ name: String, _ type: UInt16 = 1, at port: String = "acme/office/desk",
+        _ host: TestHost, _ name: String, _ type: UInt16 = 1, at port: String = "acme/office/desk",
         to server: String = "10.0.1.1",
         mac: MACAddress? = nil
     ) throws -> (verdict: Verdict, reply: [UInt8]?) {
@@ -61,7 +61,7 @@ import Wire
     }
 
     /// What an answer says: its code, or its data.
-    private func said(_ host: Host, _ name: String, _ type: UInt16 = 1) throws -> String {
+    private func said(_ host: TestHost, _ name: String, _ type: UInt16 = 1) throws -> String {
         let reply = try #require(try ask(host, name, type).reply)
         if reply[3] & 0xf != 0 { return "code \(reply[3] & 0xf)" }
         var at = 12

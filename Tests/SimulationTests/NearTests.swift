@@ -9,7 +9,7 @@ import Wire
 @Suite struct NearTests {
     @Test(arguments: [(true, 1), (false, 2)])
     func `near keeps flows on the static route by the own host`(_ isNear: Bool, _ ways: Int) throws {
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
             tenants:

@@ -6,8 +6,8 @@ import Wire
 
 /// What firmware is told that boots over the network.
 @Suite struct NetworkBootTests {
-    private func host(_ dhcp: String) throws -> Host {
-        try Host(
+    private func host(_ dhcp: String) throws -> TestHost {
+        try TestHost(
             """
             tunnel: vxlan
             hosts: { h1: { address: 192.0.2.1 } }

@@ -59,7 +59,7 @@ import Wire
                 state.learn(.connection(tuple, zone: .bridge(bridge), flags: 0))
                 model.connections.append(tuple)
             }
-            let host = Host(topology: topology, state: state)
+            let host = TestHost(topology: topology, state: state)
             let index = host.port("t/b/one")
             let inbound = PolicyModel.Context(inPort: one, outPort: nil, ingress: one, traversed: [bridge])
             let outbound = PolicyModel.Context(inPort: one, outPort: two, ingress: one, traversed: [bridge])

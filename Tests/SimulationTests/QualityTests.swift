@@ -7,8 +7,8 @@ import Wire
 
 /// How what machines send is marked.
 @Suite struct QualityTests {
-    private func host(_ dscp: String) throws -> Host {
-        try Host(
+    private func host(_ dscp: String) throws -> TestHost {
+        try TestHost(
             """
             tunnel: vxlan
             hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
@@ -23,7 +23,7 @@ import Wire
             """)
     }
 
-    private func send(_ host: Host, to port: String, tos: UInt8, isV6: Bool = false) throws -> Verdict.Header {
+    private func send(_ host: TestHost, to port: String, tos: UInt8, isV6: Bool = false) throws -> Verdict.Header {
         let verdict = host.send(
             Frame.udp(
                 etherSource: host.mac("t/a/vm"), etherDestination: host.mac(port),

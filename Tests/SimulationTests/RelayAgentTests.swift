@@ -44,9 +44,9 @@ import Wire
     }
 
     private func host(_ name: String = "h1", _ servers: [String] = ["10.0.2.11", "10.0.2.12", "fd00:2::11"]) throws
-        -> Host
+        -> TestHost
     {
-        Host(topology: try topology(servers), state: TableState(), host: name)
+        TestHost(topology: try topology(servers), state: TableState(), host: name)
     }
 
     private func message(_ kind: DHCPMessage.Kind = .discover, _ change: (inout DHCPMessage) -> Void = { _ in })
@@ -66,7 +66,7 @@ import Wire
             destination: address("255.255.255.255"), sourcePort: 68, destinationPort: port, data: data)
     }
 
-    private func reply(_ data: [UInt8], from source: String = "10.0.2.11", _ host: Host) -> Verdict {
+    private func reply(_ data: [UInt8], from source: String = "10.0.2.11", _ host: TestHost) -> Verdict {
         let family = address(source).family
         let frame = Frame.udp(
             etherSource: host.mac("t/b/one"), etherDestination: host.mac("t/gw/b"), source: address(source),
@@ -158,22 +158,22 @@ import Wire
     }
 
     @Test func `a port that is bound to an interface relays, too`() throws {
-        let host = Host(topology: try topology(["10.0.2.11"], at: "t/gw/lan"), state: TableState())
+        let host = TestHost(topology: try topology(["10.0.2.11"], at: "t/gw/lan"), state: TableState())
         let sent = host.answers(host.send(broadcast(message()), at: "t/gw/lan"))
         #expect(sent.map(\.talk) == ["10.0.3.1:67 > 10.0.2.11:67"])
     }
 
     @Test func `no flow swallows requests, when the relay is added or later`() throws {
         let (old, new) = (try topology([]), try topology(["10.0.2.11"]))
-        let before = Host(topology: old, state: TableState())
+        let before = TestHost(topology: old, state: TableState())
         let difference = TopologyDifference(from: old, to: new)
         let request = broadcast(message())
         #expect(!difference.tags(from: old, to: new).isDisjoint(with: before.send(request, at: "t/a/client").tags))
-        let after = Host(Fabric(new, after: before.fabric, difference), TableState())
+        let after = TestHost(Fabric(new, after: before.fabric, difference), TableState())
         #expect(after.send(request, at: "t/a/client").packets.count == 1)
         let other = after.send(broadcast([1], to: 137), at: "t/a/client")
         #expect(other.isCacheable && other.mask.includes(.destinationPort))
-        let removed = Host(Fabric(old, after: after.fabric, TopologyDifference(from: new, to: old)), TableState())
+        let removed = TestHost(Fabric(old, after: after.fabric, TopologyDifference(from: new, to: old)), TableState())
         #expect(removed.send(request, at: "t/a/client").packets.isEmpty)
     }
 

@@ -12,7 +12,7 @@ import Wire
 @Suite struct RouterTests {
     @Test(arguments: ["127.0.0.1", "0.1.2.3", "::1", "::"])
     func `no packet is forwarded to an address that none may have`(_ destination: String) throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         let verdict = host.send(host.ping("t/a/vm", to: destination, via: "t/gw/a"), at: "t/a/vm")
         #expect(verdict.drop == .martianDestination)
         #expect(verdict.packets.isEmpty)
@@ -26,7 +26,7 @@ import Wire
     func `a next hop in none of the port's networks is learned`(_ route: String, _ target: String, _ gateway: String)
         throws
     {
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
@@ -65,7 +65,7 @@ import Wire
 
     @Test(arguments: ["203.0.113.7", "2001:db8::7"])
     func `a router answers at an address that is its whole network`(_ address: String) throws {
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
@@ -103,8 +103,8 @@ import Wire
                           - { to: 0.0.0.0/0, via: 10.0.3.1, weight: 10 }
                 """)
         }
-        let down = Host(topology: try topology(false), state: TableState())
-        let up = Host(topology: try topology(true), state: TableState())
+        let down = TestHost(topology: try topology(false), state: TableState())
+        let up = TestHost(topology: try topology(true), state: TableState())
         let packet = down.ping("t/a/vm", to: "8.8.8.8", via: "t/gw/a")
         let backup = down.send(packet, at: "t/a/vm")
         #expect(down.outputs(backup) == ["t/q/y"])
@@ -115,7 +115,7 @@ import Wire
     }
 
     @Test func `a packet crosses a router to a declared neighbor, rewritten`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         let verdict = host.send(host.ping("t/a/vm", to: "10.0.2.22", via: "t/gw/a"), at: "t/a/vm")
         #expect(host.outputs(verdict) == ["h2 t/b/db"])
         let header = try #require(verdict.headers.last)
@@ -127,7 +127,7 @@ import Wire
     }
 
     @Test func `three routers in one simulation, each takes one from the TTL`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         let verdict = host.send(host.ping("t/a/vm", to: "10.3.0.5", via: "t/gw/a"), at: "t/a/vm")
         #expect(host.outputs(verdict) == ["h3 u/c/server"])
         #expect(verdict.headers.last?.key.ipTTL == 61)
@@ -137,7 +137,7 @@ import Wire
     }
 
     @Test func `flows are shared among routes of equal cost, one flow stays on one, a lower weight takes all`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         var through: [Wire.Tag: Int] = [:]
         let one = Wire.Tag.router(DevicePath(tenant: "u", name: "one"))
         let two = Wire.Tag.router(DevicePath(tenant: "u", name: "two"))
@@ -158,7 +158,7 @@ import Wire
     }
 
     /// A router with uplinks of its own on three hosts: two of equal cost, and one that costs more.
-    private func uplinks() throws -> Host {
+    private func uplinks() throws -> TestHost {
         var topology = try draw(
             """
             hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 }, h3: { address: 192.0.2.3 }, h4: { address: 192.0.2.4 } }
@@ -180,7 +180,7 @@ import Wire
                     nextHop: .gateway(address("203.0.\(number).1"), port: port.path)))
         }
         TunnelKeys.assign(&topology)
-        return Host(topology: topology, state: TableState())
+        return TestHost(topology: topology, state: TableState())
     }
 
     @Test func `uplinks of hosts that do not answer are left out while others are left, and flows know that`() throws {
@@ -206,7 +206,7 @@ import Wire
     }
 
     @Test func `routes are chosen by destination, then source, then weight, and the mask holds what decided`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         #expect(host.send(host.ping("t/a/vm", to: "10.9.1.1", via: "t/gw/a"), at: "t/a/vm").drop == .blackhole)
         // 10.9.8.0/24 is for sources in 10.0.1.0/28: others fall back to the blackhole before it.
         let inside = host.send(host.ping("t/a/vm", to: "10.9.8.1", via: "t/gw/a"), at: "t/a/vm")
@@ -221,7 +221,7 @@ import Wire
     }
 
     @Test func `a TTL that runs out is told by the router where it does`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         for (ttl, router) in [(UInt8(1), "10.0.1.1"), (2, "100.64.0.1")] {
             let verdict = host.send(host.ping("t/a/vm", to: "10.3.0.5", via: "t/gw/a", ttl: ttl), at: "t/a/vm")
             #expect(verdict.drop == .ttlExceeded)
@@ -238,7 +238,7 @@ import Wire
     }
 
     @Test func `a router answers at its own addresses, also the far ones`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         for target in ["10.0.1.1", "10.0.2.1", "100.64.0.1", "fd00:1::1", "fd00:64::1"] {
             let verdict = host.send(host.ping("t/a/vm", to: target, via: "t/gw/a"), at: "t/a/vm")
             let reply = parse(try #require(verdict.packets.first, "\(target): \(verdict.trace)").frame)
@@ -260,7 +260,7 @@ import Wire
     }
 
     @Test func `silence is kept where the RFCs want it`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         func quiet(_ frame: [UInt8], _ note: Comment) { #expect(host.send(frame, at: "t/a/vm").packets.isEmpty, note) }
         // An error about an error.
         quiet(
@@ -284,7 +284,7 @@ import Wire
     }
 
     @Test func `an unknown neighbor is asked for, and the packet says whom it waits for`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         let verdict = host.send(host.ping("t/a/vm", to: "10.0.2.99", via: "t/gw/a"), at: "t/a/vm")
         let query = try #require(verdict.wait)
         #expect(host.fabric.path(query.port).description == "t/gw/b")
@@ -307,7 +307,7 @@ import Wire
     }
 
     @Test func `a neighbor that does not answer is unreachable, in so many words`() throws {
-        let host = try Host(Drawings.routers)
+        let host = try TestHost(Drawings.routers)
         host.state.set(.unreachable, address("10.0.2.99"), port: host.fabric.tag(host.port("t/gw/b")))
         let verdict = host.send(host.ping("t/a/vm", to: "10.0.2.99", via: "t/gw/a"), at: "t/a/vm")
         #expect(verdict.drop == .neighborUnreachable)
@@ -316,7 +316,7 @@ import Wire
     }
 
     @Test func `routers that send packets in a circle end it by TTL or by the loop guard, and answer once`() throws {
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
@@ -385,7 +385,7 @@ import Wire
     func `a router goes by what is announced of a neighbor that it asked for, and learns nothing else of it`(isV6: Bool)
         throws
     {
-        let host = Host(
+        let host = TestHost(
             topology: try draw(
                 Drawings.threeNetworks.replacing(
                     "    routers:\n",
@@ -437,7 +437,7 @@ import Wire
                           - { to: 0.0.0.0/0, via: 203.0.113.99 }
                           - { to: 0.0.0.0/0, via: 203.0.113.254 }
                 """
-        let host = try Host(text)
+        let host = try TestHost(text)
         var (noted, others) = (0, 0)
         for port in UInt16(1000)..<1060 {
             let hop = port % 2 == 0 ? "t/out/client" : "t/out/far"
@@ -460,7 +460,7 @@ import Wire
     }
 
     @Test func `a question from an unknown next hop waits for its MAC`() throws {
-        let host = try Host(
+        let host = try TestHost(
             Drawings.threeNetworks + """
                       gw:
                         links: [{ bridge: a, address: 10.0.1.1/24 }, { bridge: out, address: 203.0.113.1/24 }]

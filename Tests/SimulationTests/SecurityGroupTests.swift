@@ -33,7 +33,7 @@ import Wire
         """
 
     private func send(
-        _ host: Host, _ from: String, _ to: String, _ port: UInt16, source: String? = nil, flags: UInt8 = 2,
+        _ host: TestHost, _ from: String, _ to: String, _ port: UInt16, source: String? = nil, flags: UInt8 = 2,
         from sourcePort: UInt16 = 4000
     ) -> Carried {
         let sender = PortPath("t/b/\(from)").flatMap { host.fabric.topology.ports[$0] }
@@ -48,7 +48,7 @@ import Wire
     }
 
     @Test func `a machine gets what its groups let in and answers to what it sent, and nothing else`() throws {
-        let host = try Host(SecurityGroupTests.drawing)
+        let host = try TestHost(SecurityGroupTests.drawing)
         #expect(send(host, "free", "web", 80).place == "t/b/web")
         #expect(send(host, "free", "web", 22).place == "t/b/web", "by its address")
         #expect(send(host, "free", "web", 443).drop == .filtered)
@@ -69,9 +69,9 @@ import Wire
 
     @Test func `two guarded machines meet if both send, and one alone gets nothing in`() throws {
         let text = SecurityGroupTests.drawing.replacing("shut: {}", with: "shut: { out: [{ protocol: udp }] }")
-        let host = try Host(
+        let host = try TestHost(
             text.replacing("security: db }\n              shut", with: "security: shut }\n              shut"))
-        func datagram(_ host: Host, _ from: String, _ to: String) -> [UInt8] {
+        func datagram(_ host: TestHost, _ from: String, _ to: String) -> [UInt8] {
             let ports = [from, to].compactMap { PortPath("t/b/\($0)") }.compactMap { host.fabric.topology.ports[$0] }
             return Frame.udp(
                 etherSource: ports[0].mac, etherDestination: ports[1].mac, source: ports[0].addresses[0].address,
@@ -86,7 +86,7 @@ import Wire
         #expect(send("shut", "web").drop == nil)
         #expect(send("web", "shut").drop == nil)
         // A machine that may send to nobody can't answer what it never got.
-        let strict = try Host(
+        let strict = try TestHost(
             SecurityGroupTests.drawing.replacing("shut: {}", with: "shut: { out: [{ protocol: tcp }] }"))
         for _ in 0..<2 { #expect(strict.carry(datagram(strict, "web", "shut"), at: "t/b/web").drop == .filtered) }
         #expect(strict.carry(datagram(strict, "shut", "web"), at: "t/b/shut").drop == .filtered)
@@ -99,7 +99,7 @@ import Wire
     }
 
     @Test func `what a machine says of itself is held to its port`() throws {
-        let host = try Host(SecurityGroupTests.drawing)
+        let host = try TestHost(SecurityGroupTests.drawing)
         func frame(_ mac: UInt64, _ source: String, _ port: UInt16 = 7, from: UInt16 = 4000) -> [UInt8] {
             Frame.udp(
                 etherSource: MACAddress(bits: mac), etherDestination: MACAddress(bits: 0x0e00_0000_0003),
@@ -149,17 +149,17 @@ import Wire
     @Test func `a port that joins or leaves a group changes what new connections may, and open ones go on`() throws {
         let before = try draw(SecurityGroupTests.drawing)
         let state = TableState()
-        let old = Host(Fabric(before, localHost: "h1"), state)
+        let old = TestHost(Fabric(before, localHost: "h1"), state)
         let path = try #require(PortPath("t/b/free"))
         #expect(send(old, "free", "db", 5432).drop == .filtered)
         var after = before
         after.ports[path]?.security = ["web"]
         let difference = TopologyDifference(from: before, to: after)
-        let new = Host(Fabric(after, after: old.fabric, difference), state)
+        let new = TestHost(Fabric(after, after: old.fabric, difference), state)
         #expect(send(new, "free", "db", 5432).place == "t/b/db")
         #expect(send(new, "db", "free", 4000, flags: 0x12, from: 5432).place == "t/b/free")
         // And back: the connection that is open goes on, another one does not begin.
-        let again = Host(Fabric(before, after: new.fabric, TopologyDifference(from: after, to: before)), state)
+        let again = TestHost(Fabric(before, after: new.fabric, TopologyDifference(from: after, to: before)), state)
         #expect(send(again, "free", "db", 5432, flags: 0x10).place == "t/b/db")
         #expect(send(again, "free", "db", 5432, from: 4001).drop == .filtered)
         // The flows that this concerns are found by their tags.
@@ -170,12 +170,12 @@ import Wire
     @Test func `what machines of a group may send to another follows the addresses of those machines`() throws {
         var topology = try draw(SecurityGroupTests.drawing)
         let state = TableState()
-        var host = Host(Fabric(topology, localHost: "h1"), state)
+        var host = TestHost(Fabric(topology, localHost: "h1"), state)
         let path = try #require(PortPath("t/b/free"))
         func change(_ body: (inout Topology) -> Void) {
             var next = topology
             body(&next)
-            host = Host(Fabric(next, after: host.fabric, TopologyDifference(from: topology, to: next)), state)
+            host = TestHost(Fabric(next, after: host.fabric, TopologyDifference(from: topology, to: next)), state)
             topology = next
         }
         #expect(send(host, "db", "free", 80).drop == .filtered)

@@ -33,15 +33,15 @@ import Wire
         0x0e00_0000_aa01, 0x0e00_0000_0101, 0x0e00_0000_0103
     )
 
-    private func host(_ name: String, dead: [String], yielding: [String]) throws -> Host {
-        let host = try Host(Self.drawing, host: name)
+    private func host(_ name: String, dead: [String], yielding: [String]) throws -> TestHost {
+        let host = try TestHost(Self.drawing, host: name)
         host.state.dead.withLock { $0 = Set(dead.map(Wire.Tag.host)) }
         host.state.yielding.withLock { $0 = Set(yielding.map { host.fabric.tag(host.port("t/floor/\($0)")) }) }
         return host
     }
 
     /// The stations in whose names a port sends.
-    private func senders(at port: String, _ host: Host) -> [UInt64] {
+    private func senders(at port: String, _ host: TestHost) -> [UInt64] {
         [Self.router, Self.vm1, Self.vm3].filter { mac in
             var simulator = Simulator(fabric: host.fabric, state: host.state)
             Frame.reverseARP(for: MACAddress(bits: mac), vlan: 100).withUnsafeBytes { bytes in

@@ -27,11 +27,11 @@ import Wire
         """
     private let printer = MACAddress(bits: 0x0e00_0000_0050)
 
-    private func hosts() throws -> [String: Host] {
+    private func hosts() throws -> [String: TestHost] {
         let topology = try draw(Self.drawing)
         return Dictionary(
             uniqueKeysWithValues: ["h1", "h2", "h3"].map {
-                ($0, Host(topology: topology, state: TableState(), host: $0))
+                ($0, TestHost(topology: topology, state: TableState(), host: $0))
             })
     }
 
@@ -40,7 +40,7 @@ import Wire
     }
 
     /// Where a frame goes, by name of port; what goes to another host by tunnel is named as well.
-    private func ways(_ host: Host, _ frame: [UInt8], at port: String) -> Set<String> {
+    private func ways(_ host: TestHost, _ frame: [UInt8], at port: String) -> Set<String> {
         let verdict = host.send(frame, at: "t/a/\(port)")
         return Set(
             verdict.outputs.map { output in
@@ -172,7 +172,7 @@ import Wire
         #expect(sent("wall2") == ["t/a/wall2"] && sent("wall3") == [])
     }
 
-    private func floodKey(_ host: Host) -> UInt32 {
+    private func floodKey(_ host: TestHost) -> UInt32 {
         host.fabric.topology.bridges.values.first { $0.path.name == "a" }?.floodKey ?? 0
     }
 

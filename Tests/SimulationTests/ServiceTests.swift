@@ -53,7 +53,7 @@ import Wire
 
     /// All hosts of a drawing, which know the same, and the services as wires between their ports.
     private struct Network {
-        let hosts: [String: Host]
+        let hosts: [String: TestHost]
         let topology: Topology
         let state = TableState()
         let services: [String: String] = ["t/s/in": "t/s/out", "t/s/out": "t/s/in", "t/s/ids": "t/s/ids"]
@@ -63,10 +63,10 @@ import Wire
             #expect(topology.problems().isEmpty, "\(topology.problems())")
             let (drawn, known) = (topology, state)
             hosts = Dictionary(
-                uniqueKeysWithValues: ["h1", "h2"].map { ($0, Host(topology: drawn, state: known, host: $0)) })
+                uniqueKeysWithValues: ["h1", "h2"].map { ($0, TestHost(topology: drawn, state: known, host: $0)) })
         }
 
-        func host(of port: String) throws -> Host {
+        func host(of port: String) throws -> TestHost {
             let path = try #require(PortPath(port))
             guard case .exterior(let name, _)? = hosts["h1"]?.fabric.topology.ports[path]?.attachment else {
                 throw Problem(port, "is not bound", remedy: "bind it")
@@ -140,7 +140,7 @@ import Wire
 
     @Test func `what goes back to a service with the tag that it came with is told apart by priority`() throws {
         // A neighbor is asked by way of the router: what comes back for one machine goes through the same services for the other.
-        let host = try Host(Self.served)
+        let host = try TestHost(Self.served)
         let frame = Frame.udp(
             etherSource: host.mac("t/a/a1"), etherDestination: host.mac("t/gw/a"), source: address("10.0.1.11"),
             destination: address("10.0.1.12"), sourcePort: 1, destinationPort: 7, data: [])

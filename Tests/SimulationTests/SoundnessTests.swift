@@ -16,7 +16,7 @@ import Wire
         var waits: Bool
     }
 
-    private func effect(_ verdict: Verdict, _ key: FlowKey, _ host: Host) -> Effect {
+    private func effect(_ verdict: Verdict, _ key: FlowKey, _ host: TestHost) -> Effect {
         let names = host.outputs(verdict)
         let outputs = zip(names, verdict.outputs).map { name, output in
             let header = verdict.headers[Int(output.header)]
@@ -39,7 +39,7 @@ import Wire
         return Effect(outputs: outputs + copies, isCacheable: verdict.isCacheable, waits: verdict.wait != nil)
     }
 
-    private func randomFrame(_ host: Host, _ ports: [PortPath], _ random: inout SeededRandom) -> [UInt8] {
+    private func randomFrame(_ host: TestHost, _ ports: [PortPath], _ random: inout SeededRandom) -> [UInt8] {
         let stations = host.fabric.topology.ports.values.sorted { $0.path < $1.path }
         let macs =
             stations.map(\.mac) + [
@@ -106,10 +106,10 @@ import Wire
     ]
 
     /// A host with ports to translate to, and its machines' ports.
-    private func host(_ drawing: String) throws -> (Host, [PortPath]) {
-        var host = try Host(drawing)
+    private func host(_ drawing: String) throws -> (TestHost, [PortPath]) {
+        var host = try TestHost(drawing)
         if drawing == LearnedRouteTests.drawing {
-            host = Host(Fabric(host.fabric, learned: LearnedRouteTests.someRoutes), host.state)
+            host = TestHost(Fabric(host.fabric, learned: LearnedRouteTests.someRoutes), host.state)
         }
         let ports = host.fabric.topology.ports.values.filter { port in
             if case .exterior("h1", _) = port.attachment { return true }
@@ -197,7 +197,7 @@ import Wire
     }
 
     /// A packet from t/a/vm to somewhere past its gateway.
-    private func routedFrame(_ host: Host, _ random: inout SeededRandom) -> [UInt8] {
+    private func routedFrame(_ host: TestHost, _ random: inout SeededRandom) -> [UInt8] {
         let places = [
             "10.0.2.21", "10.0.2.22", "10.3.0.5", "10.3.200.9", "10.3.7.7", "10.9.8.1", "10.10.1.1", "10.200.1.1",
             "8.8.8.8", "9.1.2.3", "9.77.1.1", "9.77.2.1", "10.77.1.1", "fd00:2::22", "fd00:9::1", "2001:db8::1",
@@ -271,7 +271,7 @@ import Wire
             drawing.routers[DevicePath(tenant: "t", name: "gw")]?.routes[index].nextHop = .gateway(
                 address(gateway), port: nil)
         }
-        let plain = Host(topology: drawing, state: TableState())
+        let plain = TestHost(topology: drawing, state: TableState())
         let names = plain.fabric.topology.ports.keys.sorted()
         let port = try #require(PortPath("t/a/vm"))
         var concerned = 0
@@ -283,8 +283,8 @@ import Wire
             let isReversed = Bool.random(using: &random)
             let (old, new) = isReversed ? (one, plain.fabric.topology) : (plain.fabric.topology, one)
             let tags = TopologyDifference(from: old, to: new).tags(from: old, to: new)
-            let before = Host(topology: old, state: plain.state)
-            let after = Host(topology: new, state: plain.state)
+            let before = TestHost(topology: old, state: plain.state)
+            let after = TestHost(topology: new, state: plain.state)
             guard let index = before.fabric.port(port), let later = after.fabric.port(port) else { continue }
             for _ in 0..<40 {
                 let isRouted = Bool.random(using: &random)

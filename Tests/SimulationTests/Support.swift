@@ -8,7 +8,7 @@ import Topology
 import Wire
 
 /// A host's simulation of a drawing: packets in, verdicts in words out.
-final class Host {
+final class TestHost {
     let fabric: Fabric
     let state: TableState
 

@@ -17,7 +17,7 @@ import Wire
     private func host(
         members: String, monitor: Bool = false, redirect: String = "10.0.1.11", floating: String = "10.0.1.11",
         _ state: TableState = TableState()
-    ) throws -> Host {
+    ) throws -> TestHost {
         let text = Drawings.threeNetworks.replacing(
             "    routers:\n",
             with: """
@@ -35,11 +35,11 @@ import Wire
                         floating: { 203.0.113.20: { target: \(floating), port: b } }
 
                 """)
-        return Host(topology: try draw(text), state: state)
+        return TestHost(topology: try draw(text), state: state)
     }
 
     private func ask(
-        _ host: Host, _ port: UInt16, _ ip: UInt8, to destination: String = "203.0.113.10", flags: UInt8 = 2
+        _ host: TestHost, _ port: UInt16, _ ip: UInt8, to destination: String = "203.0.113.10", flags: UInt8 = 2
     ) -> Carried {
         host.carry(
             host.packet(ip, "t/out/client", "203.0.113.99", 801, destination, port, via: "t/gw/out", flags: flags),
@@ -110,7 +110,7 @@ import Wire
     // MARK: - Machines by their own address
 
     @Test func `a machine with a floating address answers by the one that it was asked by`() throws {
-        let host = try Host(Drawings.translating)
+        let host = try TestHost(Drawings.translating)
         let icmp = IPProtocol.icmp
         func ask(_ ip: UInt8, _ destination: String) -> Carried {
             let frame =
@@ -146,7 +146,7 @@ import Wire
     // MARK: - Sources
 
     @Test func `a source keeps its external port towards every destination, and shares it with no other`() throws {
-        let host = try Host(Drawings.translating)
+        let host = try TestHost(Drawings.translating)
         for address in ["203.0.113.5", "203.0.113.6"] { host.state.lease("t/gw", IPAddress(address)!, [32]) }
         func sent(_ port: UInt16, _ destination: String, _ asked: UInt16, _ ip: UInt8) -> String {
             let key = host.carry(

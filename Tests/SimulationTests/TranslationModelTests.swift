@@ -34,7 +34,7 @@ import Wire
         TranslationRoom.machines.first { $0.address == "\(address)" }?.port
     }
 
-    private func frame(_ step: Step, _ sent: [Int: Sent], _ host: Host, _ room: TranslationRoom) -> (
+    private func frame(_ step: Step, _ sent: [Int: Sent], _ host: TestHost, _ room: TranslationRoom) -> (
         frame: [UInt8], port: String
     )? {
         // Machines answer their neighbors past the router, and may ask them so.
@@ -157,7 +157,7 @@ import Wire
     private func run(_ one: Case, _ random: inout SeededRandom, _ count: inout (packets: Int, flows: Int)) -> (
         step: Step, text: String, frame: [UInt8], port: String
     )? {
-        let host = Host(topology: one.topology, state: TableState())
+        let host = TestHost(topology: one.topology, state: TableState())
         for plan in one.room.routers {
             let links = plan.links.map { PortPath(device: plan.path, name: $0.port) }
             let own = links.compactMap { one.topology.ports[$0]?.addresses.first?.address }
@@ -260,14 +260,14 @@ import Wire
         return nil
     }
 
-    private func frameOfStranger(_ random: inout SeededRandom, _ host: Host, _ room: TranslationRoom) -> [UInt8] {
+    private func frameOfStranger(_ random: inout SeededRandom, _ host: TestHost, _ room: TranslationRoom) -> [UInt8] {
         var generator = TranslationCases(random: random, rooms: [])
         let step = generator.step(0, room)
         random = generator.random
         return frame(step, [:], host, room)?.frame ?? []
     }
 
-    private func effect(_ verdict: Verdict, _ host: Host) -> String {
+    private func effect(_ verdict: Verdict, _ host: TestHost) -> String {
         zip(host.outputs(verdict), verdict.outputs).map { name, output in
             let header = verdict.headers[Int(output.header)]
             return name
@@ -330,7 +330,7 @@ import Wire
         var random = SeededRandom(seed: seed)
         var count = (packets: 0, flows: 0)
         let failure = run(one, &random, &count)
-        let host = Host(topology: one.topology, state: TableState())
+        let host = TestHost(topology: one.topology, state: TableState())
         let steps = one.steps.map { step -> String in
             switch step.kind {
             case .fresh:

@@ -12,8 +12,8 @@ import Wire
     private let udp = IPProtocol.udp
 
     /// A host that has blocks of all addresses that sources become.
-    private func host(_ text: String = Drawings.translating) throws -> Host {
-        let host = try Host(text)
+    private func host(_ text: String = Drawings.translating) throws -> TestHost {
+        let host = try TestHost(text)
         for name in ["203.0.113.5", "203.0.113.6", "203.0.113.1", "10.0.1.1", "10.0.2.1"] {
             host.state.lease("t/gw", address(name), [32, 33, 600])
         }
@@ -273,7 +273,7 @@ import Wire
     }
 
     @Test func `an error about a floating connection quotes the port that the machine knows`() throws {
-        let host = try Host(
+        let host = try TestHost(
             Drawings.threeNetworks + """
                       gw:
                         links: [{ bridge: a, address: 10.0.1.1/24 }, { bridge: out, address: 203.0.113.1/24 }]
@@ -322,7 +322,7 @@ import Wire
     }
 
     @Test func `IPv6 is translated as IPv4 is: ports, pings and errors`() throws {
-        let host = try Host(
+        let host = try TestHost(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
@@ -419,7 +419,7 @@ import Wire
                 destination: address("8.8.8.8"), ipProtocol: 47, payload: [0, 0, 0, 0, 0, 0, 0, 0]), at: "t/a/one")
         #expect(gre.drop == .notTranslatable)
         // A host without ports says so, and asks.
-        let empty = try Host(Drawings.translating)
+        let empty = try TestHost(Drawings.translating)
         let none = empty.carry(
             empty.packet(tcp, "t/a/one", "10.0.1.11", 2040, "8.8.8.8", 80, via: "t/gw/a"), at: "t/a/one")
         #expect(none.drop == .portsExhausted)
@@ -430,7 +430,7 @@ import Wire
 
     @Test func `ports run out towards one remote end, and are free towards another`() throws {
         let text = Drawings.translating.replacing("203.0.113.5-203.0.113.6", with: "203.0.113.5 port 2048-2111")
-        let host = try Host(text)
+        let host = try TestHost(text)
         host.state.lease("t/gw", address("203.0.113.5"), [32])
         var seen: Set<UInt16> = []
         for port in UInt16(1)...64 {

@@ -338,7 +338,7 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
                 if bytes.isEmpty { bytes = [1] }
             }
             _ = try? Transaction(decoding: bytes)
-            _ = try? Frame(decoding: bytes)
+            _ = try? PeerFrame(decoding: bytes)
             _ = try? MessageCodec.decode(bytes)
             _ = try? SnapshotFile.decode(bytes)
             var copy = ClusterState()

@@ -2,18 +2,11 @@
 import Consensus
 import Foundation
 import Manifest
+import TestSupport
 import Testing
 import Topology
 
 @testable import Store
-
-/// Released versions whose files are in `Fixtures`, each in a directory of its own; `Fixtures/write.py` writes them.
-enum Releases {
-    static let directory = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Fixtures").path
-
-    static let all = ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? [])
-        .filter { $0.allSatisfy { $0.isNumber || $0 == "." } }.sorted()
-}
 
 /// Every version opens what nodes of released versions stored, all of it.
 @Suite struct ReleasedDataTests {

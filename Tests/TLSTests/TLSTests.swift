@@ -26,7 +26,7 @@ private func authority(_ name: String = "authority") throws -> Authority {
 }
 
 /// Two channels whose ends are each other's wire.
-private struct Pair {
+private struct TLSPair {
     let client = EmbeddedChannel()
     let server = EmbeddedChannel()
 
@@ -120,7 +120,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func bothSidesSeeEachOthersCertificateAndWhatWasWrittenBefore() throws {
         let authority = try authority()
         let (n1, n2) = (try identity(authority, "n1"), try identity(authority, "n2"))
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: n1, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: n2, authorities: [authority.certificate], verification: .required))
         // Before the handshake; more than one record.
@@ -139,7 +139,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func aCertificateOfAnotherAuthorityIsRefusedAndBothSidesSayWhy() throws {
         let (ours, theirs) = (try authority("ours"), try authority("theirs"))
         let stranger = try identity(theirs, "n9")
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: stranger, authorities: [ours.certificate], verification: .required),
             TLSContext(identity: try identity(ours, "n1"), authorities: [ours.certificate], verification: .required))
         try pair.carry()
@@ -150,7 +150,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func anExpiredCertificateIsRefusedAndBothSidesSayWhy() throws {
         let authority = try authority()
         let old = try identity(authority, "n1", from: now - 7200, until: now - 3600)
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: old, authorities: [authority.certificate], verification: .required),
             TLSContext(
                 identity: try identity(authority, "n2"), authorities: [authority.certificate], verification: .required)
@@ -163,7 +163,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func `ends are checked by the given clock or not at all, and beginnings never`() throws {
         let authority = try authority()
         func isAccepted(from: Int64, until: Int64, _ expiry: TLSContext.Expiry) throws -> Bool {
-            let pair = try Pair(
+            let pair = try TLSPair(
                 TLSContext(
                     identity: nil, authorities: [authority.certificate], verification: .required, expiry: expiry),
                 TLSContext(
@@ -181,12 +181,12 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func whoShowsNoCertificateIsRefusedWhereOneIsWanted() throws {
         let authority = try authority()
         let server = try identity(authority, "n2")
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: nil, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: server, authorities: [authority.certificate], verification: .required))
         try pair.carry()
         #expect(pair.serverErrors.errors == [.untrusted("it showed none")])
-        let lenient = try Pair(
+        let lenient = try TLSPair(
             TLSContext(identity: nil, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: server, authorities: [authority.certificate], verification: .optional))
         try lenient.carry()
@@ -197,7 +197,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test(arguments: [("n2", true), ("n3", false), ("192.0.2.7", true), ("192.0.2.8", false)])
     func aServerIsTakenForTheNamesInItsCertificateOnly(_ host: String, _ isTaken: Bool) throws {
         let authority = try authority()
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: nil, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: try identity(authority, "n2"), authorities: [], verification: .none), host: host)
         try pair.carry()
@@ -207,7 +207,7 @@ private final class ErrorCollector: ChannelInboundHandler {
 
     @Test func whoSaysNothingIsClosedAfterTheTimeForTheHandshake() throws {
         let authority = try authority()
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: nil, authorities: [], verification: .none),
             TLSContext(identity: try identity(authority, "n2"), authorities: [], verification: .none))
         pair.server.embeddedEventLoop.advanceTime(by: .seconds(6))
@@ -220,7 +220,7 @@ private final class ErrorCollector: ChannelInboundHandler {
         let (n1, n2) = (try identity(authority, "n1"), try identity(authority, "n2"))
         var random = SeededRandom(seed: SeededRandom.seed)
         for _ in 0..<200 {
-            let pair = try Pair(
+            let pair = try TLSPair(
                 TLSContext(identity: n1, authorities: [authority.certificate], verification: .required),
                 TLSContext(identity: n2, authorities: [authority.certificate], verification: .required))
             if Bool.random(using: &random) { try pair.carry() }
@@ -239,7 +239,7 @@ private final class ErrorCollector: ChannelInboundHandler {
     @Test func goodbyeClosesTheOtherSide() throws {
         let authority = try authority()
         let (n1, n2) = (try identity(authority, "n1"), try identity(authority, "n2"))
-        let pair = try Pair(
+        let pair = try TLSPair(
             TLSContext(identity: n1, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: n2, authorities: [authority.certificate], verification: .required))
         try pair.carry()

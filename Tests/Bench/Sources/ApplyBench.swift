@@ -8,7 +8,7 @@ import Topology
 import Wire
 
 /// What one entry costs a member when it is agreed on: the state alone, on one processor.
-struct ApplyCommand: ParsableCommand {
+struct ApplyBench: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Nanoseconds to apply an agreed change of one port.")
 

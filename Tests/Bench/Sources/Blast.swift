@@ -24,7 +24,7 @@ struct BlastCommand: ParsableCommand {
     static let batch = 64
 
     mutating func run() throws {
-        let counter = try inside(to) { try Counter() }
+        let counter = try inside(to) { try FrameCount() }
         let socket = try inside(from) { () throws -> Int32 in
             try SystemError.check(cl_packet_socket(cl_interface_index("eth0"), 4 << 20), "open a packet socket")
         }
@@ -43,7 +43,7 @@ struct BlastCommand: ParsableCommand {
 
     private func inside<Value: Sendable>(_ path: String, _ body: @escaping @Sendable () throws -> Value) throws -> Value
     {
-        let reply = Reply<Result<Value, any Error>>()
+        let reply = BlockingPromise<Result<Value, any Error>>()
         let thread = try NamedThread("bench") {
             reply.put(
                 Result {
@@ -56,7 +56,7 @@ struct BlastCommand: ParsableCommand {
         return try reply.take().get()
     }
 
-    private func blast(_ socket: Int32, _ frame: [UInt8], _ counter: Counter) throws -> String {
+    private func blast(_ socket: Int32, _ frame: [UInt8], _ counter: FrameCount) throws -> String {
         let n = BlastCommand.batch
         let size = frame.count
         let memory = UnsafeMutableRawPointer.allocate(byteCount: n * (10 + size), alignment: 16)
@@ -123,7 +123,7 @@ struct BlastCommand: ParsableCommand {
 }
 
 /// `rx_packets` of eth0 in the namespace where it was opened.
-private final class Counter: Sendable {
+private final class FrameCount: Sendable {
     private let descriptor: Int32
 
     init() throws {

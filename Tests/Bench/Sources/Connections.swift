@@ -19,10 +19,10 @@ struct ConnectionsCommand: ParsableCommand {
     mutating func run() throws {
         let isDone = Done()
         let (to, port) = (to, port)
-        let listening = Reply<Bool>()
+        let listening = BlockingPromise<Bool>()
         let server = try NamedThread("server") { ConnectionsCommand.serve(to, port, isDone, listening) }
         guard listening.take() else { throw ValidationError("can't listen in \(to)") }
-        let result = Reply<Int>()
+        let result = BlockingPromise<Int>()
         let (from, destination, seconds, window) = (from, destination, seconds, window)
         let client = try NamedThread("client") {
             result.put(ConnectionsCommand.connect(from, destination, port, seconds, window))
@@ -58,7 +58,7 @@ struct ConnectionsCommand: ParsableCommand {
         close(socket)
     }
 
-    private static func serve(_ path: String, _ port: UInt16, _ done: Done, _ listening: Reply<Bool>) {
+    private static func serve(_ path: String, _ port: UInt16, _ done: Done, _ listening: BlockingPromise<Bool>) {
         guard enter(path) else { return listening.put(false) }
         let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue) | 0o4000, 0)
         var one: Int32 = 1

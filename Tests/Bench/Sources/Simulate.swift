@@ -204,10 +204,3 @@ extension SimulateCommand {
     }
 }
 
-/// Every neighbor is known: what is measured is the way, not the asking.
-private final class KnownNeighbors: FlowStateView {
-    func port(of mac: MACAddress, vlan: UInt16, bridge: Wire.Tag) -> Wire.Tag? { nil }
-    func neighbor(_ address: IPAddress, port: Wire.Tag) -> NeighborState {
-        .at(MACAddress(bits: 0x0e00_0000_0301))
-    }
-}

@@ -64,7 +64,7 @@ private final class BenchNode: Sendable {
 }
 
 /// What replicating and journaling flow state costs.
-struct StateCommand: ParsableCommand {
+struct StateBench: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "state")
     @Option(help: "Connections of a burst.") var count = 200_000
     @Option(help: "Seconds at ten thousand new connections a second.") var seconds = 3
@@ -123,9 +123,9 @@ struct StateCommand: ParsableCommand {
             let now = monotonicNanoseconds()
             let tuple = tuple(number)
             _ = origin.table.learn(
-                .connection(tuple, zone: StateCommand.zone, flags: 2), now: now, newEntries: &newEntries)
+                .connection(tuple, zone: StateBench.zone, flags: 2), now: now, newEntries: &newEntries)
             _ = origin.table.learn(
-                .connection(tuple.reversed, zone: StateCommand.zone, flags: 0x12), now: now, newEntries: &newEntries)
+                .connection(tuple.reversed, zone: StateBench.zone, flags: 0x12), now: now, newEntries: &newEntries)
             origin.replication.replicate(newEntries, first: [], now: now)
             // Faster than anybody can hear it only means that tables are compared.
             while number % 1000 == 0,
@@ -175,7 +175,7 @@ struct StateCommand: ParsableCommand {
             while number < due {
                 let tuple = tuple(number)
                 let at = monotonicNanoseconds()
-                sent[.connection(tuple, zone: StateCommand.zone)] = at
+                sent[.connection(tuple, zone: StateBench.zone)] = at
                 open(tuple, at)
                 number += 1
             }
@@ -191,7 +191,7 @@ struct StateCommand: ParsableCommand {
 
     private func learn(_ tuple: ConnectionTuple, _ flags: UInt16, _ at: UInt64, _ table: StateTable) -> NewLogEntries {
         var newEntries = NewLogEntries()
-        _ = table.learn(.connection(tuple, zone: StateCommand.zone, flags: flags), now: at, newEntries: &newEntries)
+        _ = table.learn(.connection(tuple, zone: StateBench.zone, flags: flags), now: at, newEntries: &newEntries)
         return newEntries
     }
 
@@ -244,7 +244,7 @@ struct StateCommand: ParsableCommand {
             let now = monotonicNanoseconds()
             for (tuple, flags) in [(tuple(number), UInt16(2)), (tuple(number).reversed, 0x12)] {
                 _ = source.learn(
-                    .connection(tuple, zone: StateCommand.zone, flags: flags), now: now, newEntries: &newEntries)
+                    .connection(tuple, zone: StateBench.zone, flags: flags), now: now, newEntries: &newEntries)
             }
         }
         let table = StateTable()

@@ -152,7 +152,7 @@ struct StoreCommand: AsyncParsableCommand {
     }
 
     private func load(_ replica: Replica, _ clients: Int) async -> (rate: Double, p50: Double, p99: Double) {
-        let next = Counter()
+        let next = WriteCount()
         let began = monotonicNanoseconds()
         let end = began + UInt64(seconds * 1e9)
         let all = await withTaskGroup(of: [UInt64].self) { group in
@@ -180,4 +180,4 @@ struct StoreCommand: AsyncParsableCommand {
     }
 }
 
-private final class Counter: Sendable { let value = Atomic<Int>(0) }
+private final class WriteCount: Sendable { let value = Atomic<Int>(0) }

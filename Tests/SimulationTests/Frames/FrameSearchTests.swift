@@ -37,7 +37,7 @@ private struct FrameSearch {
     private(set) var judge: FrameJudge
     private(set) var delivered = 0
     private let state = TableState()
-    private var hosts: [String: Host] = [:]
+    private var hosts: [String: TestHost] = [:]
 
     /// A frame that left by a port.
     private struct Arrival {
@@ -49,7 +49,7 @@ private struct FrameSearch {
     init(_ scene: FrameScene) throws {
         judge = FrameJudge(scene)
         let topology = try draw(scene.text)
-        for name in scene.hosts.keys { hosts[name] = Host(topology: topology, state: state, host: name) }
+        for name in scene.hosts.keys { hosts[name] = TestHost(topology: topology, state: state, host: name) }
         for router in topology.routers.keys {
             for address in scene.translated { state.lease(router.description, address, [32, 33, 34, 35]) }
         }
@@ -72,7 +72,7 @@ private struct FrameSearch {
     }
 
     /// Datapaths apply the first frame's flow to all frames that match it, so these must have the same verdict.
-    private func sharedFlowFault(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: Host) -> String? {
+    private func sharedFlowFault(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: TestHost) -> String? {
         for one in frames {
             let verdict = simulate(one, host) { $0.simulate($1, at: host.port(sender.path)) }
             guard verdict.isCacheable, !verdict.beginsConnection else { continue }
@@ -87,7 +87,7 @@ private struct FrameSearch {
         return nil
     }
 
-    private mutating func send(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: Host) -> String? {
+    private mutating func send(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: TestHost) -> String? {
         var wire = LinuxReceiver()
         var receivers: [String: LinuxReceiver] = [:]
         for frame in frames {
@@ -109,7 +109,7 @@ private struct FrameSearch {
 
     private typealias Entry = (inout Simulator, borrowing SimulatedPacket) -> Void
 
-    private func simulate(_ frame: [UInt8], _ host: Host, _ enter: Entry) -> Verdict {
+    private func simulate(_ frame: [UInt8], _ host: TestHost, _ enter: Entry) -> Verdict {
         var simulator = Simulator(fabric: host.fabric, state: state)
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
@@ -121,7 +121,7 @@ private struct FrameSearch {
     }
 
     /// Follows a frame through tunnels to its ports, and the frames that devices make because of it.
-    private func carry(_ frame: [UInt8], _ host: Host, depth: Int, _ enter: Entry) -> [Arrival] {
+    private func carry(_ frame: [UInt8], _ host: TestHost, depth: Int, _ enter: Entry) -> [Arrival] {
         var verdict = simulate(frame, host, enter)
         var made = verdict.packets
         if let query = verdict.wait {

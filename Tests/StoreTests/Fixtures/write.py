@@ -35,7 +35,7 @@ from released import isolate, rows_known, start  # noqa: E402
 
 # Releases up to 0.3.0 do not start with an expired certificate: this one holds until its authority ends, ten years after the files were written.
 TEN_YEARS = str(3650 * 86400)
-# Formats by kind of object, see Sources/Topology/Frozen. The number of a kind is its code in the database.
+# Formats by kind of object, see Sources/Model/Topology/Frozen. The number of a kind is its code in the database.
 # Ports that a manifest binds have format 14. The files of 0.2.0 have the same ports in formats 7 to 12.
 FORMATS = {
     1: ("bridge", {1, 2, 3, 4, 5, 6, 15}), 2: ("router", {1, 2, 3, 4, 5, 13}), 3: ("port", {1, 2, 3, 5, 14, 15}),
@@ -43,7 +43,7 @@ FORMATS = {
     9: ("security group", {1}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14}), 12: ("mirror", {1, 2}),
     13: ("resource of Neutron", {15}),
 }
-# Kinds of rows of state.db, see RowKey in Sources/Store/State/ClusterState+Rows.swift.
+# Kinds of rows of state.db, see RowKey in Sources/Cluster/Store/State/ClusterState+Rows.swift.
 ROWS = {
     0: "position", 1: "counters", 2: "cluster", 3: "object", 4: "node", 5: "removed node", 6: "token", 7: "authority", 8: "key",
     9: "session", 10: "lease", 11: "answer", 12: "state key",

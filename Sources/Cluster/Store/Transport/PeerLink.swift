@@ -1,0 +1,327 @@
+// SPDX-License-Identifier: Apache-2.0
+import Consensus
+import Glibc
+import NIOCore
+import NIOPosix
+import TLS
+
+/// Describes why a connection failed.
+package func connectionFailure(_ error: any Error) -> String {
+    var cause = error
+    if let error = error as? NIOConnectionError, let first = error.connectionErrors.first { cause = first.error }
+    if let error = cause as? IOError { return String(cString: strerror(error.errnoCode)) }
+    return "\(cause)"
+}
+
+/// The connections to another node, one per lane. Each opens when there is something to send, and reopens after a failure.
+/// Confined to the transport's loop.
+final class PeerLink {
+    let id: NodeID
+    private unowned let transport: PeerTransport
+    private var lanes: [Lane]
+    /// The reason of the last failure; `nil` once connected.
+    private(set) var problem: String?
+    /// The reasons that were logged since the last connection. Attempts may alternate between some addresses.
+    private var logged: [String] = []
+    private static let rememberedReasons = 3
+
+    private struct Lane {
+        var channel: (any Channel)?
+        var host = ""
+        /// The other node's certificate, once the lane is ready.
+        var validity: CertificateValidity?
+        /// The run that answered, once the lane is ready.
+        var run: UInt64 = 0
+        var isReady = false
+        var isConnecting = false
+        /// Frames that wait for the connection.
+        var queue: [ByteBuffer] = []
+        var queuedBytes = 0
+        /// Consecutive failed attempts.
+        var failures = 0
+        var retry: Scheduled<Void>?
+        /// Counts connections, so that events of an old one can be ignored.
+        var generation = 0
+        var needsFlush = false
+    }
+
+    init(_ id: NodeID, _ transport: PeerTransport) {
+        self.id = id
+        self.transport = transport
+        lanes = PeerFrame.Lane.allCases.map { _ in Lane() }
+    }
+
+    /// Whether the urgent lane is open.
+    var isConnected: Bool { lanes[0].isReady }
+
+    /// Whether all lanes that are open or opening lead to this address.
+    func uses(only host: String) -> Bool { lanes.allSatisfy { !$0.isReady && !$0.isConnecting || $0.host == host } }
+
+    /// The run that answers at the node's address: `nil` without a connection, 0 if its version doesn't tell.
+    var resident: UInt64? { isConnected ? lanes[0].run : nil }
+
+    func send(_ frame: PeerFrame, _ lane: PeerFrame.Lane) {
+        transport.loop.preconditionInEventLoop()
+        let index = Int(lane.rawValue)
+        let buffer = transport.encode(frame)
+        guard lanes[index].queuedBytes + buffer.readableBytes <= StoreLimits.queuedBytes else {
+            transport.counters.dropped += 1
+            return
+        }
+        if lanes[index].isReady, let channel = lanes[index].channel {
+            let count = buffer.readableBytes
+            lanes[index].queuedBytes += count
+            let link = NIOLoopBound(self, eventLoop: transport.loop)
+            channel.write(buffer).whenComplete { _ in link.value.lanes[index].queuedBytes -= count }
+            if !lanes[index].needsFlush {
+                lanes[index].needsFlush = true
+                transport.flushLater(self)
+            }
+            return
+        }
+        lanes[index].queue.append(buffer)
+        lanes[index].queuedBytes += buffer.readableBytes
+        connect(index)
+    }
+
+    func flush() {
+        for index in lanes.indices where lanes[index].needsFlush {
+            lanes[index].needsFlush = false
+            lanes[index].channel?.flush()
+        }
+    }
+
+    /// Retries without delay, because the node is known to be alive.
+    func retryNow() {
+        for index in lanes.indices where lanes[index].retry != nil {
+            lanes[index].retry?.cancel()
+            lanes[index].retry = nil
+            lanes[index].failures = 0
+            if !lanes[index].queue.isEmpty { connect(index) }
+        }
+    }
+
+    private func connect(_ index: Int) {
+        guard !lanes[index].isConnecting, lanes[index].retry == nil, !lanes[index].isReady else { return }
+        guard let target = transport.address(of: id, attempt: lanes[index].failures) else {
+            return fail(index, lanes[index].generation, "its address is not known")
+        }
+        lanes[index].isConnecting = true
+        lanes[index].host = target.host
+        lanes[index].generation += 1
+        let generation = lanes[index].generation
+        guard let lane = PeerFrame.Lane(rawValue: UInt8(index)) else { return }
+        let bound = NIOLoopBound(self, eventLoop: transport.loop)
+        let credentials = transport.credentials
+        ClientBootstrap(group: transport.loop).connectTimeout(.milliseconds(700))
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(PeerTransport.largestSegment.0, value: PeerTransport.largestSegment.1)
+            .channelOption(PeerTransport.userTimeout.0, value: PeerTransport.userTimeout.1)
+            .channelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    let link = bound.value
+                    PeerTransport.prioritize(channel)
+                    let decoder = FrameDecoder()
+                    try channel.pipeline.syncOperations.addHandlers([
+                        TLSHandler(credentials.client, .client, handshakeTimeout: StoreLimits.helloTimeout),
+                        ByteToMessageHandler(decoder),
+                        LinkHandler(link, index, generation, lane, decoder),
+                    ])
+                }
+            }
+            .connect(host: target.host, port: target.port).whenComplete { result in
+                let link = bound.value
+                switch result {
+                case .success(let channel):
+                    if link.lanes[index].generation == generation {
+                        link.lanes[index].channel = channel
+                    } else {
+                        channel.close(promise: nil)
+                    }
+                case .failure(let error): link.fail(index, generation, PeerLink.describe(error, target))
+                }
+            }
+    }
+
+    private static func describe(_ error: any Error, _ target: (host: String, port: Int)) -> String {
+        "\(target.host):\(target.port): \(connectionFailure(error))"
+    }
+
+    /// The other node accepted this one.
+    fileprivate func welcomed(_ index: Int, _ generation: Int, _ validity: CertificateValidity?, run: UInt64) {
+        guard lanes[index].generation == generation, let channel = lanes[index].channel else { return }
+        lanes[index].isConnecting = false
+        lanes[index].isReady = true
+        lanes[index].validity = validity
+        lanes[index].run = run
+        lanes[index].failures = 0
+        problem = nil
+        logged = []
+        for buffer in lanes[index].queue {
+            let count = buffer.readableBytes
+            let link = NIOLoopBound(self, eventLoop: transport.loop)
+            channel.write(buffer).whenComplete { _ in link.value.lanes[index].queuedBytes -= count }
+        }
+        lanes[index].queue.removeAll()
+        channel.flush()
+        if index == 0 { transport.connected(id) }
+    }
+
+    fileprivate func hello(_ lane: PeerFrame.Lane) -> PeerFrame { transport.hello(to: id, lane) }
+
+    fileprivate func refused(_ reason: String) {
+        if let outdated = OutdatedStart(refusal: reason) { transport.outdated(outdated, by: id) }
+    }
+
+    fileprivate func fail(_ index: Int, _ generation: Int, _ reason: String) {
+        guard lanes[index].generation == generation else { return }
+        lanes[index].channel?.close(promise: nil)
+        lanes[index].channel = nil
+        lanes[index].isReady = false
+        lanes[index].isConnecting = false
+        lanes[index].generation += 1
+        // The queued frames are outdated by now, and requests among them fail.
+        for buffer in lanes[index].queue { lanes[index].queuedBytes -= buffer.readableBytes }
+        lanes[index].queue.removeAll()
+        if !logged.contains(reason) {
+            transport.log("warning: to \(transport.name(of: id)): \(reason)")
+            logged = logged.suffix(Self.rememberedReasons - 1) + [reason]
+        }
+        problem = reason
+        if index == 0 || index == Int(PeerFrame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
+        lanes[index].failures += 1
+        let bound = NIOLoopBound(self, eventLoop: transport.loop)
+        lanes[index].retry = transport.loop.scheduleTask(in: transport.backoff(lanes[index].failures)) {
+            let link = bound.value
+            link.lanes[index].retry = nil
+            if !link.lanes[index].queue.isEmpty { link.connect(index) }
+        }
+    }
+
+    /// Leaves addresses that can't be reached. Their connections reopen at another address, when there is something to send.
+    func leave(_ hosts: Set<String>) {
+        for index in lanes.indices where hosts.contains(lanes[index].host) {
+            guard lanes[index].isReady || lanes[index].isConnecting else { continue }
+            fail(index, lanes[index].generation, "\(lanes[index].host) can't be reached at the moment")
+            lanes[index].retry?.cancel()
+            lanes[index].retry = nil
+            lanes[index].failures = 0
+        }
+    }
+
+    fileprivate func accepts(_ certificate: CertificateValidity) -> Bool { transport.accepts(certificate, of: id) }
+
+    /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to
+    /// send.
+    func closeOutdated() {
+        for index in lanes.indices where lanes[index].isReady {
+            guard let validity = lanes[index].validity, !accepts(validity) else { continue }
+            fail(index, lanes[index].generation, "the certificate of this connection has ended")
+            retryNow()
+        }
+    }
+
+    func close() {
+        for index in lanes.indices {
+            lanes[index].generation += 1
+            lanes[index].retry?.cancel()
+            lanes[index].channel?.close(promise: nil)
+            lanes[index].channel = nil
+            lanes[index].isReady = false
+            lanes[index].queue.removeAll()
+        }
+        transport.failQuestions(to: id, "the connection to it was closed")
+    }
+}
+
+/// Handles one outgoing connection.
+private final class LinkHandler: ChannelInboundHandler {
+    typealias InboundIn = PeerFrame
+
+    private let link: PeerLink
+    private let index: Int
+    private let generation: Int
+    private let lane: PeerFrame.Lane
+    private let decoder: FrameDecoder
+    private var failure: String?
+    private var validity: CertificateValidity?
+    private var isWelcome = false
+    private var timer: Scheduled<Void>?
+
+    init(_ link: PeerLink, _ index: Int, _ generation: Int, _ lane: PeerFrame.Lane, _ decoder: FrameDecoder) {
+        self.link = link
+        self.index = index
+        self.generation = generation
+        self.lane = lane
+        self.decoder = decoder
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard let event = event as? TLSEstablished else { return context.fireUserInboundEventTriggered(event) }
+        guard let peer = event.peer.flatMap({ PeerIdentity($0) }) else {
+            failure = "the other side isn't a node: its certificate names none"
+            return context.close(promise: nil)
+        }
+        // The address may belong to another node by now.
+        guard peer.node == link.id else {
+            failure = "node \(peer.node) answers there instead of \(link.id): another node uses its address"
+            return context.close(promise: nil)
+        }
+        validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
+        guard let validity, link.accepts(validity) else {
+            failure = CertificateValidity.outdated
+            return context.close(promise: nil)
+        }
+        var buffer = context.channel.allocator.buffer(capacity: 256)
+        link.hello(lane).encode(into: &buffer)
+        context.writeAndFlush(NIOAny(buffer), promise: nil)
+        let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
+        timer = context.eventLoop.scheduleTask(in: StoreLimits.helloTimeout) {
+            let (handler, context) = bound.value
+            if !handler.isWelcome {
+                handler.failure = "it does not answer"
+                context.close(promise: nil)
+            }
+        }
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let frame = unwrapInboundIn(data)
+        if isWelcome {
+            if case .ping = frame {
+                var buffer = context.channel.allocator.buffer(capacity: 8)
+                PeerFrame.pong.encode(into: &buffer)
+                context.writeAndFlush(NIOAny(buffer), promise: nil)
+            }
+            // Only pings are expected on an outgoing connection.
+            return
+        }
+        guard case .welcome(let welcome) = frame else {
+            failure = "it doesn't use the protocol of nodes"
+            return context.close(promise: nil)
+        }
+        guard welcome.refusal.isEmpty else {
+            failure = "it refuses this node: \(welcome.refusal)"
+            link.refused(welcome.refusal)
+            return context.close(promise: nil)
+        }
+        isWelcome = true
+        timer?.cancel()
+        decoder.trust()
+        // This frame may arrive before `connect` has completed and set the channel.
+        let bound = NIOLoopBound(link, eventLoop: context.eventLoop)
+        context.eventLoop.execute { [index, generation, validity] in
+            bound.value.welcomed(index, generation, validity, run: welcome.run)
+        }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if failure == nil { failure = connectionFailure(error) }
+        context.close(promise: nil)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        timer?.cancel()
+        link.fail(index, generation, failure ?? "the connection ended")
+    }
+}

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import Simulation
+import Topology
+import Wire
+
+/// DNS questions of machines. The simulation answers those by UDP at once. For those by TCP, ``BridgeConnections`` first reassembles the
+/// segments.
+extension PacketThread {
+    /// Forwards a question to other servers. Returns false if its port asks too often.
+    @discardableResult
+    func forward(_ question: NameQuestion) -> Bool {
+        guard mayAsk(question.client) else { return false }
+        forwardQuestion(question)
+        return true
+    }
+
+    private func mayAsk(_ client: BridgeClient) -> Bool {
+        let budget = EventBudget(perSecond: AgentLimits.questionsPerSecond)
+        if questionBudget[client.port, default: budget].take(now: now) { return true }
+        counters.rateLimited &+= 1
+        return false
+    }
+
+    /// Takes a segment of a connection with a bridge's name server or metadata service.
+    func take(_ segment: BridgeSegment, _ thread: any DatapathThread, generation: Int) {
+        guard let port = epoch.fabric.port(segment.client.port), mayAnswer(port) else { return }
+        let (replies, questions) = bridgeConnections.withLock { connections in
+            connections.take(segment, now: now) { head in
+                let topology = epoch.fabric.topology
+                guard mayAsk(segment.client), let own = topology.ports[epoch.fabric.path(port)] else { return nil }
+                return MetadataPages(of: own, in: topology).response(to: head)
+            }
+        }
+        send(replies, thread, generation: generation)
+        for question in questions {
+            // One segment may hold many questions, so each counts. Clients don't repeat them by TCP, so each gets an answer.
+            let failure = question.query.answer(code: .failure, isOwn: false)
+            let answer = mayAnswer(port) ? simulator.answer(to: question) : failure
+            if answer == nil, forward(question) { continue }
+            deliver(answer ?? failure, to: question, thread, generation: generation)
+        }
+    }
+
+    /// Sends a machine the answer to its question.
+    func deliver(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread, generation: Int) {
+        guard question.connection == nil else {
+            let replies = bridgeConnections.withLock { $0.answer(answer, to: question, now: now) }
+            return send(replies, thread, generation: generation)
+        }
+        guard let port = epoch.fabric.port(question.client.port) else { return }
+        send(question.frame(answer), leaving: port, isFromBridge: true, thread, generation: generation + 1)
+    }
+
+    /// Sends what is due on connections. The first thread does this for all.
+    func tickBridgeConnections(_ thread: any DatapathThread) {
+        guard index == 0, now >= nextNameTick else { return }
+        nextNameTick = now &+ UInt64(UpcallHandlerTiming.tickMilliseconds) * 1_000_000
+        send(bridgeConnections.withLock { $0.tick(now: now) }, thread, generation: 0)
+    }
+
+    private func send(_ replies: [BridgeConnections.Reply], _ thread: any DatapathThread, generation: Int) {
+        for (client, segment) in replies {
+            guard let port = epoch.fabric.port(client.port) else { continue }
+            send(client.frame(segment), leaving: port, isFromBridge: true, thread, generation: generation + 1)
+        }
+    }
+}

@@ -1,0 +1,348 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import DequeModule
+import Fabric
+import FlowState
+import FlowTables
+import Linux
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Decides packets that no flow matches, on one packet thread. It installs the resulting flows, and re-evaluates them after changes.
+///
+/// Everything but the mailbox is confined to the packet thread. Other threads post a message and wake the datapath.
+package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other threads use `mailbox` only
+
+    /// Messages from other threads.
+    package enum Message: Sendable {
+        /// A new topology and its datapath ports. Flows with the changed tags may be wrong.
+        case epoch(Epoch, changed: Set<Tag>, adopted: BlockingPromise<Bool>? = nil)
+        /// The flows with these tags may be wrong.
+        case invalidate(Set<Tag>)
+        /// All other hosts have reported that they have no state with these tags.
+        case unknown(Set<Tag>)
+        /// A packet arrived by tunnel and no flow matched it. The thread that keeps the standing flows installs one.
+        case arrival(FlowKey)
+        /// Learned entries that expire soon unless they are still in use.
+        case confirm([Learned])
+        /// Continue to remove the idle flows of one thread.
+        case removeIdle(thread: Int)
+        /// Flows of an earlier run: keep those that are still right, remove the others.
+        case inherit([InheritedFlow])
+        /// Update rows by the counters of their flows now.
+        case reportUse(BlockingPromise<Bool>?)
+        case report(BlockingPromise<[FlowReport]>)
+        /// Asks the thread whether an installed flow would be decided differently now.
+        case check(FlowID, BlockingPromise<Bool>)
+        case count(BlockingPromise<AgentCounters>)
+        case rules(BlockingPromise<[RuleName: Amount]>)
+        case measures(of: Tag, BlockingPromise<[PortMeasure: Amount]>)
+        case trafficLog(BlockingPromise<TrafficLog>)
+        /// Send a machine the answer to its DNS question.
+        case deliver([UInt8], to: NameQuestion)
+        /// Send frames of a bridge out of a port of this host.
+        case deliverAll([[UInt8]], port: Tag)
+        /// Send frames out of a port of this host without simulating them.
+        case emit([[UInt8]], port: Tag)
+        /// Announce addresses of routers to the ports of this host.
+        case announce(Set<RouterAddress>)
+    }
+
+    /// Ingress port, tunnel key and VLAN for which a standing flow was installed.
+    struct Arrival: Hashable {
+        var port: UInt32
+        var tunnelKey: UInt64
+        var vlanTCI: UInt16
+
+        init(_ key: FlowKey) { (port, tunnelKey, vlanTCI) = (key.inPort, key.tunnelID, key.vlanTCI) }
+    }
+
+    let mailbox = Mutex<[Message]>([])
+
+    let index: Int
+    let installsStanding: Bool
+    /// Whether threads share flows. Then this thread also installs those for the return direction.
+    let sharesFlows: Bool
+    let state: StateTable
+    /// Receives BFD packets of other hosts. Thread 0 also sends its packets.
+    let prober: PathProber?
+    let clock: @Sendable () -> UInt64
+    let broadcast: @Sendable (Message) -> Void
+
+    var epoch: Epoch
+    var simulator: Simulator
+    var flows = FlowIndex()
+    let shares: TenantShares
+    /// Shares of the current epoch, by datapath port.
+    var flowShares: [UInt32: FlowShare] = [:]
+    var standing: [Arrival: FlowID] = [:]
+    var neighborQueue = NeighborQueue()
+    /// Flows of an earlier run that can't be decided before a neighbor answers. They stay in the datapath meanwhile.
+    var undecided: [Tag: [InheritedFlow]] = [:]
+    /// Packets that wait for state of another host.
+    var stateQueryQueue = StateQueryQueue()
+    /// Packets for ports that may be moving to this host.
+    var strays = MovedPortBuffer()
+    var wantBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond)
+    /// Flows that drop packets because no host knew their connection, with the time of that decision.
+    var flowsMissingState: [FlowID: UInt64] = [:]
+    /// The same in order of time, with outdated entries of flows that were decided again since.
+    var missingStateQueue: Deque<(id: FlowID, decided: UInt64)> = []
+    var counters = AgentCounters()
+    var errorBudget: [PortIndex: EventBudget] = [:]
+    var answerBudget: [PortIndex: EventBudget] = [:]
+    var refusals: [PortIndex: RefusalWatch] = [:]
+    /// The last result of ``FlowReplication/receiveWaiting()``.
+    var datagramsSeen: UInt64 = 0
+    /// Limits of DNS questions to other servers, by port.
+    var questionBudget: [Tag: EventBudget] = [:]
+    /// Flows of tracked connections. Their packets keep the connections alive.
+    var stateful: [FlowID: StatefulFlow] = [:]
+    var logBudget: [RuleReference: EventBudget] = [:]
+    let logRule: @Sendable (RuleLog) -> Void
+    /// Forwards DNS questions to other servers. The answer arrives as ``Message/deliver(_:to:)``.
+    let forwardQuestion: @Sendable (NameQuestion) -> Void
+    let bridgeConnections: SharedBridgeConnections
+    /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
+    var nextNameTick: UInt64 = 0
+    var counts = TrafficCounts()
+    var trafficLog = TrafficLog()
+    /// `nil` unless threads share flows.
+    let counted: CountedFlows?
+    /// Time from which a report may have the flows' counters read again.
+    var nextReading: UInt64 = 0
+    let captures: Captures
+    var nextExpiry: UInt64 = 0
+    /// Schedule of router advertisements to machines.
+    var advertised = AdvertisementSchedule()
+    /// Schedule of multicast membership queries to machines.
+    var groupSchedule = GroupSchedule()
+    var addressSchedule = AddressSchedule()
+    let claims: ClaimInbox
+    /// Idle flows that are still to be removed.
+    var idle: [FlowID] = []
+    var now: UInt64 = 0
+
+    /// - Parameters:
+    ///   - installsStanding: whether this thread installs flows in advance for packets that may arrive by tunnel. If threads share flows,
+    ///     one thread does; otherwise every thread does.
+    ///   - sharesFlows: whether threads share flows.
+    ///   - clock: returns monotonic nanoseconds.
+    package init(
+        index: Int, epoch: Epoch, state: StateTable, prober: PathProber? = nil, installsStanding: Bool,
+        sharesFlows: Bool = false, clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds,
+        broadcast: @escaping @Sendable (Message) -> Void,
+        logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
+        forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
+        bridgeConnections: SharedBridgeConnections = SharedBridgeConnections(), shares: TenantShares = TenantShares(),
+        claims: ClaimInbox = ClaimInbox(), counted: CountedFlows? = nil, captures: Captures = Captures()
+    ) {
+        self.index = index
+        self.epoch = epoch
+        self.state = state
+        self.prober = prober
+        self.clock = clock
+        self.installsStanding = installsStanding
+        self.sharesFlows = sharesFlows
+        self.broadcast = broadcast
+        self.logRule = logRule
+        self.forwardQuestion = forwardQuestion
+        self.bridgeConnections = bridgeConnections
+        self.shares = shares
+        self.claims = claims
+        self.counted = counted
+        self.captures = captures
+        simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
+    }
+
+    /// Re-evaluates the flows with these tags on all packet threads of this host.
+    func announce(_ tags: Set<Tag>) { broadcast(.invalidate(tags)) }
+
+    package func post(_ message: Message) { mailbox.withLock { $0.append(message) } }
+
+    // MARK: - Upcalls
+
+    package func upcall(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) {
+        if packet.cookie & 0xff == ActionCookies.sampled {
+            epoch.recorder?.note(packet, now: wallMilliseconds())
+            return
+        }
+        if packet.cookie & 0xff == ActionCookies.captured { return captures.note(packet) }
+        now = clock()
+        switch epoch.ingress(packet.key.inPort) {
+        case .exterior(let port):
+            if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
+                epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
+            }
+            if epoch.awaited.contains(port) { epoch.machines?.noteArrival(at: epoch.fabric.path(port)) }
+            if packet.key.etherType == SegmentClaim.etherType { noteClaim(packet, at: port) }
+            decide(packet, at: port, .first, thread)
+        case .tunnel(let encapsulation):
+            if packet.key.tunnelID == UInt64(TunnelKeys.probe) {
+                prober?.receive(packet, by: encapsulation)
+            } else if !holdsStray(packet) {
+                thread.execute(decideArrival(packet, thread), on: packet)
+            }
+        case nil: counters.unbound &+= 1
+        }
+    }
+
+    /// Decides a packet that arrived by tunnel, and installs the flow. The datapath has checked that its source is a
+    /// host.
+    func decideArrival(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> [Action] {
+        counters.simulated &+= 1
+        simulator.simulateArrival(
+            SimulatedPacket(
+                key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
+                length: packet.length), key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
+        if simulator.verdict.learned.contains(where: \.isOfConnection) { learnFromVerdict(thread) }
+        let decision = decision(for: packet.key)
+        // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
+        // idle.
+        if simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable {
+            if installsStanding { install(decision, thread) } else { broadcast(.arrival(packet.key)) }
+        }
+        countPacket(packet.key, length: packet.bytes.count)
+        return decision.actions
+    }
+
+    // MARK: - Flows
+
+    /// The verdict of the last simulation, which was that of `key`, in terms of the datapath.
+    func decision(for key: FlowKey) -> Decision {
+        let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
+        return Decision(sample: key, mask: mask, actions: actions)
+    }
+
+    /// Installs the flow of the last simulation, if there is room.
+    func install(_ decision: Decision, _ thread: any DatapathThread, isStanding: Bool = false) {
+        guard simulator.verdict.tags.count + simulator.verdict.connectionTags.count <= AgentLimits.tagsPerFlow,
+            flows.count < AgentLimits.flowsPerThread / 2 || isStanding || hasRoom(decision.sample.inPort)
+        else {
+            counters.tableFull &+= 1
+            return
+        }
+        var flow = decision.flow
+        let share = flowShare(of: decision.sample.inPort)
+        guard share?.hasRoom(used: flows.count) != false || flows.find(flow.id) != nil else {
+            counters.overFlowShare &+= 1
+            return
+        }
+        track(&flow, sample: decision.sample, isStanding: isStanding, share: share?.tenant, thread)
+        thread.install(flow)
+        counters.installed &+= 1
+    }
+
+    /// Installs a flow for the last simulation, unless its connection doesn't exist yet.
+    func installKnown(_ key: FlowKey, _ thread: any DatapathThread) {
+        guard simulator.verdict.isCacheable, simulator.verdict.wait == nil, !simulator.verdict.beginsConnection else {
+            return
+        }
+        install(decision(for: key), thread)
+    }
+
+    /// Notes the flow of the last simulation, with all that it depends on.
+    ///
+    /// - Parameter share: counts the flow if it is new.
+    func track(
+        _ flow: inout Flow, sample: FlowKey, isStanding: Bool, share: TenantShare? = nil, _ thread: any DatapathThread
+    ) {
+        let account = account(for: sample, flow.mask)
+        if let slot = flows.find(flow.id), let old = flows[slot].account?.tally.fate, old != account?.tally.fate {
+            settle(flow.id, removing: false, thread)
+        }
+        flows.put(
+            &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
+            own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
+            account: account, share: share)
+        noteConnections(of: flow.id)
+        noteMissed(of: flow.id)
+    }
+
+    /// - Parameter isIdle: whether its counters have just been read, and stood still.
+    func remove(_ id: FlowID, isIdle: Bool = false, _ thread: any DatapathThread) {
+        if isIdle { thread.remove(id) } else { settle(id, removing: true, thread) }
+        counted?.forget(id)
+        flows.remove(id)
+    }
+
+    /// Whether a port may have one more flow, now that half of the table is in use.
+    private func hasRoom(_ port: UInt32) -> Bool {
+        flows.count < AgentLimits.flowsPerThread && flows.count(ofPort: port) < AgentLimits.flowsPerPort
+    }
+
+    // MARK: - Packets of devices
+
+    /// Sends the packets that the last simulation generated.
+    func sendGenerated(_ thread: any DatapathThread, generation: Int) {
+        if let question = simulator.verdict.question { forward(question) }
+        if let segment = simulator.verdict.bridgeSegment { return take(segment, thread, generation: generation) }
+        if simulator.verdict.packets.isEmpty { return }
+        let packets = simulator.verdict.packets
+        let query = waitedFor
+        for generated in packets where isWithinRate(generated, query) {
+            send(
+                generated.frame, leaving: generated.port, isRouted: generated.isRouted, answers: generated.answers,
+                isFromBridge: generated.isFromBridge, thread, generation: generation + 1)
+        }
+    }
+
+    func isWithinRate(_ packet: GeneratedPacket, _ query: NeighborQueue.Query?) -> Bool {
+        let isWithin: Bool
+        switch packet.kind {
+        case .request: return query.map { neighborQueue.shouldAsk($0) } ?? false
+        case .error:
+            isWithin = errorBudget[packet.port, default: EventBudget(perSecond: AgentLimits.errorsPerSecond)].take(
+                now: now)
+        case .answer: return mayAnswer(packet.port)
+        }
+        if !isWithin { counters.rateLimited &+= 1 }
+        return isWithin
+    }
+
+    /// Whether one more answer may go to a port.
+    func mayAnswer(_ port: PortIndex) -> Bool {
+        let budget = EventBudget(perSecond: AgentLimits.answersPerSecond)
+        if answerBudget[port, default: budget].take(now: now) { return true }
+        counters.rateLimited &+= 1
+        return false
+    }
+
+    /// Sends a frame that a virtual device generated, out of one of the device's ports.
+    func send(
+        _ frame: [UInt8], leaving port: PortIndex, isRouted: Bool = false, answers: [ConnectionUse] = [],
+        isFromBridge: Bool = false, _ thread: any DatapathThread, generation: Int
+    ) {
+        guard generation <= AgentLimits.generations else { return }
+        var attempts = 0
+        repeat {
+            simulateGenerated(frame, leaving: port, isRouted, answers, isFromBridge)
+            attempts += 1
+        } while !learnFromVerdict(thread) && attempts < AgentLimits.translationAttempts
+        if simulator.verdict.wait != nil {
+            park(OwnedPacket(bytes: frame), .leaving(epoch.fabric.tag(port), isRouted: isRouted, answers: answers))
+        } else {
+            var frame = frame
+            simulator.verdict.edit?.apply(to: &frame)
+            thread.execute(decision(for: FlowKey()).packetActions, on: OwnedPacket(bytes: frame))
+        }
+        sendGenerated(thread, generation: generation)
+    }
+
+    func simulateGenerated(
+        _ frame: [UInt8], leaving port: PortIndex, _ isRouted: Bool, _ answers: [ConnectionUse],
+        _ isFromBridge: Bool = false
+    ) {
+        counters.simulated &+= 1
+        frame.withUnsafeBytes { bytes in
+            var layout = PacketLayout()
+            let key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            let length = layout.networkLength > 0 ? layout.networkLength : bytes.count - Int(layout.network)
+            simulator.simulateGenerated(
+                SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), leaving: port,
+                isRouted: isRouted, answers: answers, isFromBridge: isFromBridge)
+        }
+    }
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Simulation
+import Topology
+import Wire
+
+/// An expectation that doesn't hold, or can't be decided. It names nothing of other tenants.
+package struct Breach: Codable, Sendable, Equatable {
+    package var tenant: String
+    package var expectation: String
+    /// A packet that shows it, or what is in the way of a decision.
+    package var evidence: String
+    package var isCertain: Bool
+
+    package var subject: String { "expectation \"\(expectation)\" of \(tenant)" }
+    package var text: String { "\(subject) \(isCertain ? "is broken" : "can't be decided"): \(evidence)" }
+}
+
+extension Topology {
+    /// Tests a tenant's expectations in a topology that has no problems.
+    package func breaches(of tenant: String, budget: Budget = Budget()) -> [Breach] {
+        let claims = (expectations(of: tenant)?.claims ?? []).compactMap { text -> Claim? in
+            guard var claim = Claim(text, in: tenant) else { return nil }
+            claim.from = resolved(claim.from)
+            claim.to = resolved(claim.to)
+            return claim
+        }
+        if claims.isEmpty { return [] }
+        let region = Region(Region.devices(around: devices(of: tenant), in: [self]), of: self)
+        guard budget.take(region.weight) else {
+            return claims.map {
+                Breach(
+                    tenant: tenant, expectation: $0.text, evidence: "there are too many rules and addresses",
+                    isCertain: false)
+            }
+        }
+        let search = Search(
+            region, Partition([region], parties: claims.flatMap { [$0.from, $0.to] }), tenant: tenant, budget: budget)
+        return claims.compactMap { claim in
+            func breach(_ evidence: String, isCertain: Bool) -> Breach {
+                Breach(tenant: tenant, expectation: claim.text, evidence: evidence, isCertain: isCertain)
+            }
+            if let name = missing(claim.from) ?? missing(claim.to) {
+                return breach("there is no \(name)", isCertain: true)
+            }
+            let evidence = claim.reaches ? search.missingWay(of: claim) : search.forbiddenWay(of: claim)
+            // Whether the result rests on a way that was found, or on none being there.
+            let hasWay = (evidence == nil) == claim.reaches
+            if let gap = search.takeGaps().filter({ $0.mayHideWays != hasWay }).map({ $0.text(for: tenant) }).min() {
+                return breach(gap, isCertain: false)
+            }
+            return evidence.map { breach($0, isCertain: true) }
+        }
+    }
+
+    /// A single name that is no bridge's may be a port's.
+    private func resolved(_ party: Party) -> Party {
+        guard case .device(let path) = party, bridges[path] == nil,
+            let port = try? port(named: path.name, of: path.tenant), port.peer == nil
+        else { return party }
+        return .port(port.path)
+    }
+
+    private func missing(_ party: Party) -> String? {
+        switch party {
+        case .port(let path) where ports[path] == nil || ports[path]?.peer != nil: "port \(path)"
+        case .device(let path) where bridges[path] == nil: "bridge \(path), nor one port of that name"
+        case .group(let path) where securityGroups[path] == nil: "security group \(path)"
+        default: nil
+        }
+    }
+}
+
+extension Claim {
+    fileprivate var services: Range<Int> {
+        guard let ipProtocol = ipProtocol ?? (reaches ? IPProtocol.icmp : nil) else { return Service.all }
+        return Service.number(ipProtocol, port: ports?.first ?? 0)..<Service.number(ipProtocol, port: ports?.last ?? 0)
+            + 1
+    }
+}
+
+extension Search {
+    fileprivate func forbiddenWay(of claim: Claim) -> String? {
+        ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family).compactMap {
+            way, passages in
+            guard let passage = passages.first else { return nil }
+            let ends = [way.from, way.to].map { isForeign($0) ? "outside" : name(of: $0) }
+            let service = Service.words(Services(passage.probe.service..<passage.probe.service + 1))[0]
+            let packet = [way.from, way.to].contains(where: isForeign) ? service : "\(passage.probe.tuple)"
+            let rules = passage.rules.filter { $0.tenant == tenant }.map { "; \($0.list), rule \($0.rule)" }.joined()
+            return "\(packet) from \(ends[0]) reaches \(way.from == way.to ? "its neighbor" : ends[1])\(rules)"
+        }.min()
+    }
+
+    /// Each port of one party must reach each of the other. For addresses and the outside, any one will do.
+    fileprivate func missingWay(of claim: Claim) -> String? {
+        func members(_ party: Party) -> [TerminalID?] {
+            party.tenant == nil ? [nil] : terminals.filter { includes(party, $0) }.map(\.id)
+        }
+        var open: [[TerminalID?]: Services] = [:]
+        for (way, passages) in ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family) {
+            open[
+                [claim.from.tenant == nil ? nil : way.from, claim.to.tenant == nil ? nil : way.to], default: Services()
+            ].formUnion(passages.usual.services)
+        }
+        let servers = members(claim.to)
+        for client in members(claim.from) {
+            for server in servers {
+                if client == server, case .machines(let number)? = client, partition.ports[number].count == 1 {
+                    continue
+                }
+                guard
+                    let closed = Services(claim.services).subtracting(open[[client, server]] ?? Services()).ranges.first
+                else { continue }
+                return explain(
+                    closed.lowerBound, from: client.flatMap { byID[$0] }, to: server.flatMap { byID[$0] },
+                    (claim.from, claim.to, claim.family))
+            }
+        }
+        return nil
+    }
+
+    /// The fate of the most likely packet.
+    func explain(
+        _ service: Int, from client: Terminal?, to server: Terminal?,
+        _ claim: (from: Party, to: Party, family: AddressFamily?)
+    ) -> String {
+        var wanted = server.map { $0.declared.isEmpty ? $0.addresses : Addresses(addresses: $0.declared) } ?? .routed
+        if case .network(let network) = claim.to { wanted = Addresses(networks: [network]) }
+        let targets = partition.addressClasses(in: wanted).flatMap { partition.addresses[$0].samples }
+        for client in client.map({ [$0] })
+            ?? terminals.filter({ includes(claim.from, $0) && !isForeign($0.id) && !$0.port.path.isOutside })
+        {
+            for (_, source) in sources(of: client, in: claim.from) where claim.family ?? source.family == source.family
+            {
+                let free = targets.filter { address in
+                    server.map { !$0.declared.isEmpty || prober.neighbor(address, of: $0.index) == nil } ?? true
+                }
+                guard let target = free.first(where: { $0.family == source.family && $0 != source }) else { continue }
+                let probe = FirstPacket(source: source, destination: target, service: service)
+                return "\(probe.tuple) from \(client.port.path)" + describe(prober.send(probe, from: client).stop)
+            }
+        }
+        return
+            "no \(Service.words(Services(service..<service + 1))[0]) gets from \(client.map { "\($0.port.path)" } ?? "there") to \(server.map { "\($0.port.path)" } ?? "there")"
+    }
+
+    private func describe(_ stop: ProbeResult.Stop?) -> String {
+        guard let stop else { return " has no way there" }
+        let subject = stop.isOfAnswer ? " arrives, but its answer" : ""
+        guard let reason = stop.reason, let port = stop.port.map(prober.fabric.path) else {
+            return subject + " ends elsewhere"
+        }
+        guard port.device.tenant == tenant ?? port.device.tenant else {
+            return subject + " is dropped outside the tenant"
+        }
+        let rule = stop.rule.flatMap(prober.fabric.name).map { "\($0.list), rule \($0.rule): \($0.text)" }
+        return subject + " is dropped at \(port): \(rule ?? reason.rawValue)"
+    }
+}

@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Simulation
+import Topology
+import Wire
+
+/// The first packet of a connection.
+struct FirstPacket {
+    var source: IPAddress
+    var destination: IPAddress
+    var service: Int
+    var sourcePort = FirstPacket.usualPort
+
+    static let usualPort: UInt16 = 40_000
+
+    var tuple: ConnectionTuple {
+        let (ipProtocol, port) = Service.parts(of: service)
+        let isPingByIPv6 = service == Service.ping && source.family == .ipv6
+        return ConnectionTuple(
+            source: source, destination: destination, sourcePort: port == nil ? 0 : sourcePort,
+            destinationPort: port ?? 0,
+            ipProtocol: isPingByIPv6 ? IPProtocol.icmpv6 : ipProtocol)
+    }
+}
+
+/// The results of a probe, with every choice of gateway, route and pool member.
+struct ProbeResult {
+    struct Arrival {
+        var at: TerminalID
+        /// Whether it arrived for an address of the machine itself.
+        var isDeclared: Bool
+        var rules: [RuleReference]
+    }
+    struct Stop {
+        var reason: DropReason?
+        var port: PortIndex?
+        var rule: RuleReference?
+        var isOfAnswer: Bool
+    }
+
+    /// Only those whose answer returned.
+    var arrivals: [Arrival] = []
+    var stop: Stop?
+    /// The number of services from the probe's on that fare alike.
+    var span: Int
+    /// Source ports that may fare differently.
+    var sourcePorts: Set<Int> = []
+    /// Whether routing ends every packet between the two addresses.
+    var isHopeless = true
+}
+
+/// Sends probes and their answers through a model, by the code that forwards.
+final class ModelProber {
+    let fabric: Fabric
+    private(set) var terminals: [PortIndex: Terminal] = [:]
+    let distinctions: [Tag: Distinctions]
+    /// The gaps that probes have met.
+    var gaps: Set<Gap> = []
+    private let budget: Budget
+    private let state = ProbeState()
+    private var simulator: Simulator
+
+    /// Groups and their guards treat DHCP by rules of their own.
+    private static let dhcpPorts: Set<UInt16> = [67, 68, 546, 547]
+
+    init(_ region: Region, _ partition: Partition, budget: Budget) {
+        let model = region.model(keeping: partition.kept)
+        self.budget = budget
+        fabric = Fabric(model, localHost: Region.host)
+        distinctions = Distinctions.all(in: model, of: region)
+        simulator = Simulator(fabric: fabric, state: state)
+        simulator.choices = state.choices
+        addTerminals(region, partition)
+    }
+
+    private func addTerminals(_ region: Region, _ partition: Partition) {
+        let model = fabric.topology
+        let inside = Dictionary(grouping: model.ports.values, by: \.path.device.tenant).mapValues { ports in
+            Addresses(
+                networks: ports.flatMap { $0.addresses.map(\.network) }
+                    + (ports.contains(where: \.path.isOutside) ? Transit.families.map(Transit.network) : []))
+        }
+        for port in model.ports.values where port.kind == .router && port.host != nil {
+            guard let index = fabric.port(port.path) else { continue }
+            terminals[index] = Terminal(
+                edge: port, index, in: model, inside: inside[port.path.device.tenant] ?? Addresses())
+            state.edges.insert(fabric.tag(index))
+        }
+        var seen: Set<DevicePath> = []
+        for bridge in region.bridges where !seen.contains(bridge.path) {
+            let domain = BroadcastDomain(around: bridge.path, in: model)
+            seen.formUnion(domain.bridges)
+            let own = domain.bridges.sorted().flatMap(model.ports(of:)).compactMap { modeled -> Terminal? in
+                guard modeled.peer == nil, let port = region.whole.ports[modeled.path],
+                    let index = fabric.port(port.path), let number = partition.kept[port.path]
+                else { return nil }
+                return Terminal(
+                    machine: port, index, class: number, in: domain,
+                    inside: inside[port.path.device.tenant] ?? Addresses())
+            }
+            for terminal in own {
+                terminals[terminal.index] = terminal
+                state.stations[terminal.port.mac] = (.bridge(terminal.port.path.device), fabric.tag(terminal.index))
+            }
+            let answerers = own.filter { !$0.spare.isEmpty }
+            for port in own.map(\.port) + domain.gateways { state.answerers[.port(port.path)] = answerers }
+        }
+    }
+
+    /// The MAC of the station that declares an address in a machine's network.
+    func neighbor(_ address: IPAddress, of index: PortIndex) -> MACAddress? {
+        let record = fabric.ports[Int(index.value)]
+        return record.isRouter ? nil : fabric.neighbor(bridge: record.device, vlan: record.vlan, address: address)?.mac
+    }
+
+    func send(_ probe: FirstPacket, from client: Terminal) -> ProbeResult {
+        var result = ProbeResult(span: Service.endOfKind(probe.service) - probe.service)
+        let tuple = probe.tuple
+        if tuple.ipProtocol == IPProtocol.udp, Self.dhcpPorts.contains(tuple.destinationPort) { result.span = 1 }
+        state.client = (client.port.path, probe.source)
+        repeat {
+            state.connections = []
+            state.translations = []
+            guard budget.take() else { break }
+            if let mac = nextHop(to: probe.destination, from: client) {
+                exchange(tuple, probe.service, client, mac, &result)
+            }
+        } while state.choices.advance()
+        return result
+    }
+
+    private func nextHop(to address: IPAddress, from client: Terminal) -> MACAddress? {
+        if client.port.kind == .router { return client.port.mac }
+        let declared = neighbor(address, of: client.index)
+        if client.onLink.contains(address.number) {
+            if let declared { return declared }
+            if case .at(let mac) = state.neighbor(address, port: fabric.tag(client.index)) { return mac }
+            return nil
+        }
+        let count = client.gateways.count
+        let pick = state.choices.pick(among: count + (declared == nil ? 0 : 1))
+        return pick < count ? client.gateways[pick].mac : declared
+    }
+
+    private func exchange(
+        _ tuple: ConnectionTuple, _ service: Int, _ client: Terminal, _ mac: MACAddress, _ result: inout ProbeResult
+    ) {
+        let delivery = simulate(tuple, from: client, to: mac, answering: nil)
+        narrow(&result, service, isAnswer: false)
+        let ends: [DropReason?] = [
+            .noRoute, .neighborUnreachable, .directedBroadcast, .blackhole, .rejected, .consumed,
+        ]
+        if !ends.contains(simulator.verdict.drop) { result.isHopeless = false }
+        let rules = simulator.verdict.rules
+        budget.take(rules.count / 8)
+        state.connections = simulator.verdict.connections
+        state.translations = simulator.verdict.translations
+        let arrival: ProbeResult.Arrival
+        if let (server, seen) = delivery {
+            // Hosts pass on only what they can translate.
+            if server.port.path.isOutside, service != Service.ping, Service.parts(of: service).port == nil { return }
+            arrival = .init(at: server.id, isDeclared: server.declared.contains(seen.ipDestination), rules: rules)
+            let back = server.onLink.contains(seen.ipSource.number) ? neighbor(seen.ipSource, of: server.index) : nil
+            _ = simulate(
+                seen.tuple.reversed, from: server, to: back ?? seen.etherSource,
+                answering: state.translations.last?.reply.destinationPort ?? FirstPacket.usualPort)
+        } else if service == Service.ping, simulator.verdict.drop == .consumed,
+            let echo = simulator.verdict.packets.first
+        {
+            arrival = .init(at: .router(fabric.path(echo.port).device), isDeclared: false, rules: rules)
+            Self.parse(echo.frame) {
+                simulator.simulateGenerated($0, leaving: echo.port, isRouted: echo.isRouted, answers: echo.answers)
+            }
+        } else {
+            return noteStop(&result, isOfAnswer: false)
+        }
+        narrow(&result, service, isAnswer: true)
+        if isAnswered(tuple, client) { result.arrivals.append(arrival) } else { noteStop(&result, isOfAnswer: true) }
+    }
+
+    private func isAnswered(_ tuple: ConnectionTuple, _ client: Terminal) -> Bool {
+        guard let (receiver, seen) = delivery,
+            receiver.index == client.index || receiver.port.kind == .router && client.port.kind == .router
+        else { return false }
+        return tuple.sourcePort == 0 ? seen.tuple.pair == tuple.reversed.pair : seen.tuple == tuple.reversed
+    }
+
+    private func noteStop(_ result: inout ProbeResult, isOfAnswer: Bool) {
+        let reason = simulator.verdict.drop
+        let port = reason == nil || reason == .consumed ? nil : simulator.verdict.dropPort
+        if let port, let gap = distinctions[fabric.tag(port)]?.gap { gaps.insert(gap) }
+        result.stop = .init(
+            reason: reason, port: port,
+            rule: reason == .filtered || reason == .filterRejected ? simulator.verdict.rules.last : nil,
+            isOfAnswer: isOfAnswer)
+    }
+
+    /// Ends the span at the next distinction of anything that the last simulation read.
+    private func narrow(_ result: inout ProbeResult, _ service: Int, isAnswer: Bool) {
+        let port = Service.parts(of: service).port
+        let isNew = !isAnswer || simulator.verdict.missed.contains { if case .connection = $0 { true } else { false } }
+        for tag in simulator.verdict.tags {
+            guard let read = distinctions[tag] else { continue }
+            if let gap = read.gap { gaps.insert(gap) }
+            guard let port else {
+                result.span = min(result.span, read.protocols.distance(above: service))
+                continue
+            }
+            let ofServer = isAnswer ? read.sourcePorts : read.destinationPorts
+            result.span = min(result.span, ofServer.distance(above: Int(port)))
+            for shifted in state.choices.shiftedPorts {
+                result.span = min(result.span, ofServer.distance(above: Int(shifted)))
+            }
+            if isNew || read.readsAnswers {
+                result.sourcePorts.formUnion(isAnswer ? read.destinationPorts : read.sourcePorts)
+            }
+        }
+    }
+
+    /// The station that the last simulated packet was for, and the header that it got.
+    private var delivery: (Terminal, FlowKey)? {
+        for output in simulator.verdict.outputs {
+            guard case .local(let index) = output.destination, let terminal = terminals[index] else { continue }
+            let key = simulator.verdict.headers[Int(output.header)].key
+            let isAddressed =
+                key.etherDestination == terminal.port.mac
+                || terminal.port.allowed.contains { $0.mac == key.etherDestination }
+            if terminal.port.kind == .router || isAddressed && !key.hasVLAN { return (terminal, key) }
+        }
+        return nil
+    }
+
+    /// - Parameter answering: the identifier of the ping; `nil` for the first packet.
+    private func simulate(_ tuple: ConnectionTuple, from sender: Terminal, to mac: MACAddress, answering: UInt16?) -> (
+        Terminal, FlowKey
+    )? {
+        let allowed =
+            sender.declared.contains(tuple.source)
+            ? nil : sender.port.allowed.first { $0.prefix.contains(tuple.source) }?.mac
+        let isPing = tuple.ipProtocol == IPProtocol.icmp || tuple.ipProtocol == IPProtocol.icmpv6
+        let (request, reply) =
+            tuple.family == .ipv4 ? (ICMP.echoRequest, ICMP.echoReply) : (ICMPv6.echoRequest, ICMPv6.echoReply)
+        // One layout serves as the header of each protocol.
+        var header = [UInt8](repeating: 0, count: 20)
+        let words =
+            isPing
+            ? [UInt16(answering == nil ? request : reply) << 8, 0, answering ?? FirstPacket.usualPort]
+            : [tuple.sourcePort, tuple.destinationPort, 20]
+        for (place, word) in words.enumerated() {
+            header[2 * place] = UInt8(word >> 8)
+            header[2 * place + 1] = UInt8(word & 0xff)
+        }
+        header[12] = 0x50
+        header[13] = UInt8(answering == nil ? TCPFlags.syn : TCPFlags.syn | TCPFlags.ack)
+        let frame = Frame.ip(
+            etherSource: sender.port.kind == .router ? ProbeState.outsideMAC : allowed ?? sender.port.mac,
+            etherDestination: mac,
+            source: tuple.source, destination: tuple.destination, ipProtocol: tuple.ipProtocol, payload: header)
+        Self.parse(frame) { simulator.simulate($0, at: sender.index) }
+        return delivery
+    }
+
+    private static func parse(_ frame: [UInt8], _ body: (borrowing SimulatedPacket) -> Void) {
+        frame.withUnsafeBytes { bytes in
+            var layout = PacketLayout()
+            let key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            body(SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: layout.networkLength))
+        }
+    }
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import Topology
+import Wire
+
+/// Everything that can open a connection from one party to another: the first packet arrives, and its answer returns.
+package struct ReachAnswer: Codable, Sendable {
+    package var revision: UInt64
+    package var items: [Opening] = []
+    /// Empty if the answer is complete.
+    package var gaps: [String] = []
+    /// If a port reaches nothing of one port or network: what becomes of a ping.
+    package var obstacle: String?
+
+    static let mostRows = 2000
+
+    /// - Parameters:
+    ///   - tenant: one end must be in it, and all others count as outside.
+    ///   - viewer: the same, if it mustn't learn of others.
+    package init(
+        from: Party, to: Party, in topology: Topology, tenant: String? = nil, viewer: String? = nil,
+        budget: Budget = Budget()
+    ) {
+        revision = topology.revision
+        let tenant = tenant ?? ([from, to].contains(.outside) ? from.tenant ?? to.tenant : nil)
+        var found: Set<Gap> = []
+        for devices in Region.split(topology.devices(of: from.tenant ?? to.tenant ?? tenant), in: [topology])
+        where !budget.isSpent {
+            let region = Region(devices, of: topology)
+            guard budget.take(region.weight) else { break }
+            let search = Search(region, Partition([region], parties: [from, to]), tenant: tenant, budget: budget)
+            items += search.openings(search.ways(from: from, to: to), for: viewer)
+            if items.isEmpty, !budget.isSpent { obstacle = obstacle ?? search.obstacle(from: from, to: to) }
+            found.formUnion(search.takeGaps())
+        }
+        gaps = Set(found.union(budget.gaps).map { $0.text(for: viewer) }).sorted() + items.shorten()
+    }
+}
+
+/// The connections that a change opens and closes.
+package struct Impact: Codable, Sendable {
+    package var opens: [Opening] = []
+    package var closes: [Opening] = []
+    /// Empty if both lists are complete.
+    package var gaps: [String] = []
+
+    /// - Parameter connections: the open ones of some devices, as their clients began them. Called only if something closes.
+    package init(
+        of keys: [ObjectKey], from before: Topology, to after: Topology, viewer: String?, budget: Budget = Budget(),
+        connections: (Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
+    ) {
+        let topologies = [before, after]
+        let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind != Expectations.kind }
+        let groups = keys.filter { $0.kind == SecurityGroup.kind }.map { Party.group($0.path) }
+        // Changes of groups and machines concern only connections of these machines.
+        let isLocal = keys.allSatisfy { key in
+            key.kind == SecurityGroup.kind
+                || key.kind == Port.kind
+                    && topologies.allSatisfy {
+                        $0[key]?.as(Port.self).map { $0.kind == .bridge && $0.peer == nil } ?? true
+                    }
+        }
+        let seeds = Set(keys.map(\.tenant)).flatMap { tenant in topologies.flatMap { $0.devices(of: tenant) } }
+        var found: Set<Gap> = []
+        for devices in Region.split(seeds, in: topologies) where !budget.isSpent {
+            let versions = topologies.map { Region(devices, of: $0) }
+            guard versions.allSatisfy({ budget.take($0.weight) }) else { break }
+            let partition = Partition(versions, parties: [])
+            let searches = versions.map { Search($0, partition, tenant: viewer, budget: budget) }
+            var focus = Set(partition.changed.map(TerminalID.machines))
+            for search in searches {
+                focus.formUnion(
+                    search.terminals.filter { end in groups.contains { search.includes($0, end) } }.map(\.id))
+            }
+            let ways = searches.map { $0.ways(from: .anything, to: .anything) { !isLocal || focus.contains($0) } }
+            found.formUnion(searches.flatMap { $0.takeGaps() })
+            // Half a search would show what it missed as closed.
+            if budget.isSpent { break }
+            let closed = ways[0].subtracting(ways[1])
+            let open = closed.isEmpty ? [] : connections(Set(devices.flatMap { [.bridge($0), .router($0)] }))
+            opens += searches[1].openings(ways[1].subtracting(ways[0]), for: viewer)
+            closes += searches[0].openings(closed, for: viewer, users: searches[0].users(among: open))
+        }
+        gaps = Set(found.union(budget.gaps).map { $0.text(for: viewer) }).sorted() + opens.shorten() + closes.shorten()
+    }
+}
+
+extension Search {
+    fileprivate func obstacle(from: Party, to: Party) -> String? {
+        guard case .port = from, let client = terminals.first(where: { includes(from, $0) }) else { return nil }
+        switch to {
+        case .network: return explain(Service.ping, from: client, to: nil, (from, to, nil))
+        case .port:
+            return terminals.first { includes(to, $0) }.map {
+                explain(Service.ping, from: client, to: $0, (from, to, nil))
+            }
+        default: return nil
+        }
+    }
+
+    fileprivate func users(among open: [(zone: Tag, tuple: ConnectionTuple)]) -> (Way, OpenServices) -> Set<ConnectionTuple>
+    {
+        let byClasses = Dictionary(grouping: open) {
+            [$0.tuple.source, $0.tuple.destination].map(partition.addressClass)
+        }
+        let tenants = Dictionary(
+            region.bridges.map { (Tag.bridge($0.path), $0.path.tenant) }
+                + region.routers.map { (Tag.router($0.path), $0.path.tenant) }
+        ) { $1 }
+        return { way, passage in
+            let owners = [way.from, way.to].map { byID[$0]?.tenant }
+            return Set(
+                (byClasses[[way.source, way.destination]] ?? []).filter { zone, tuple in
+                    owners.contains(tenants[zone])
+                        && passage.services.contains(Service.number(tuple.ipProtocol, port: tuple.destinationPort))
+                }.map(\.tuple))
+        }
+    }
+}
+
+extension [Way: [OpenServices]] {
+    fileprivate func subtracting(_ other: Self) -> Self {
+        var rest: Self = [:]
+        for (way, passages) in self {
+            for var passage in passages {
+                let others = other[way] ?? []
+                passage.services.subtract(
+                    (passage.probe.sourcePort == FirstPacket.usualPort ? others.usual : others).services)
+                if !passage.services.isEmpty { rest[way, default: []].append(passage) }
+            }
+        }
+        return rest
+    }
+}
+
+extension [Opening] {
+    /// Returns the gap that this leaves.
+    fileprivate mutating func shorten() -> [String] {
+        let surplus = count - ReachAnswer.mostRows
+        guard surplus > 0 else { return [] }
+        removeLast(surplus)
+        return ["\(surplus) more rows were left out: ask about fewer ports"]
+    }
+}
+
+extension Topology {
+    /// `nil`: of all tenants.
+    func devices(of tenant: String?) -> [DevicePath] {
+        (Array(bridges.keys) + routers.keys).filter { tenant ?? $0.tenant == $0.tenant }
+    }
+}

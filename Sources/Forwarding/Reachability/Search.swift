@@ -1,0 +1,282 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import Simulation
+import Topology
+import Wire
+
+/// Connections from one class of ports and addresses to another.
+struct Way: Hashable {
+    var from: TerminalID
+    var to: TerminalID
+    /// Classes of ``Partition/addresses``, as the client uses them.
+    var source: Int
+    var destination: Int
+    /// Whether the client and the server are machines with addresses of their ports.
+    var isFromDeclared: Bool
+    var isToDeclared: Bool
+}
+
+/// The services that the same rules open on a way.
+struct OpenServices {
+    var services: Services
+    var rules: [RuleName]
+    /// Of its first service.
+    var probe: FirstPacket
+}
+
+/// Finds all ways between two parties in one version of a region.
+struct Search {
+    let region: Region
+    let partition: Partition
+    let prober: ModelProber
+    /// The tenant for which all others are outside.
+    let tenant: String?
+    /// One of each class, in order.
+    let terminals: [Terminal]
+    let byID: [TerminalID: Terminal]
+    let redirections: [(tenant: String, from: Addresses, to: [IPAddress])]
+    private let redirected: Addresses
+    /// Then a translation of some services may change their route.
+    private let routesBySource: Bool
+    private let budget: Budget
+
+    init(_ region: Region, _ partition: Partition, tenant: String?, budget: Budget) {
+        self.region = region
+        self.partition = partition
+        self.tenant = tenant
+        self.budget = budget
+        prober = ModelProber(region, partition, budget: budget)
+        terminals = prober.terminals.values.filter { terminal in
+            if case .machines(let number) = terminal.id {
+                partition.ports[number][0] == terminal.port.path
+            } else {
+                true
+            }
+        }.sorted { $0.port.path < $1.port.path }
+        byID = Dictionary(uniqueKeysWithValues: terminals.map { ($0.id, $0) })
+        redirections = region.redirections
+        routesBySource = region.routers.contains { $0.routes.contains { $0.source != nil } }
+        redirected = Addresses(redirections.flatMap(\.from.ranges))
+    }
+
+    /// The gaps since the last call.
+    func takeGaps() -> Set<Gap> {
+        exchange(&prober.gaps, with: []).union(budget.gaps)
+    }
+
+    func isForeign(_ id: TerminalID) -> Bool {
+        if case .router(let path) = id { return tenant ?? path.tenant != path.tenant }
+        return tenant != nil && byID[id]?.tenant != tenant
+    }
+
+    /// Whether any address of a terminal belongs to a party.
+    func includes(_ party: Party, _ terminal: Terminal) -> Bool {
+        switch party {
+        case .anything: true
+        case .outside: terminal.leadsOutside || isForeign(terminal.id)
+        case .network(let network):
+            // Private addresses of other tenants mean nothing here.
+            (terminal.leadsOutside || !isForeign(terminal.id))
+                && !terminal.addresses.isDisjoint(Addresses(networks: [network]))
+        case .port(let path): terminal.port.path == path
+        case .device(let path): terminal.port.path.device == path
+        case .group(let path): terminal.tenant == path.tenant && terminal.port.security.contains(path.name)
+        }
+    }
+
+    /// - Parameter focus: one end must be among these.
+    func ways(
+        from: Party, to: Party, services: Range<Int> = Service.all, family: AddressFamily? = nil,
+        focus: (TerminalID) -> Bool = { _ in true }
+    ) -> [Way: [OpenServices]] {
+        func isFocused(_ id: TerminalID) -> Bool { !isForeign(id) && focus(id) }
+        guard budget.take(terminals.count / 16) else { return [:] }
+        let servers = terminals.filter { includes(to, $0) }
+        let all = to == .anything ? Array(partition.addresses.indices) : destinations(of: servers, to)
+        let focused = destinations(of: servers.filter { isFocused($0.id) }, to)
+        let clients = terminals.filter { includes(from, $0) }
+        // Any address may be behind a trunk.
+        let trunks =
+            from.tenant != nil && to.tenant != nil
+            ? [] : terminals.filter { if case .trunk = $0.port.vlan { true } else { false } }
+        noteGaps(of: clients + servers + trunks, hasStrangers: from.tenant == nil)
+        var found: [Way: [OpenServices]] = [:]
+        var pairs = 0
+        for client in clients where !budget.isSpent {
+            let published = client.port.path.isOutside ? published(by: client.port.path.device) : nil
+            for (source, address) in sources(of: client, in: from) where family ?? address.family == address.family {
+                for destination in isFocused(client.id) ? all : focused {
+                    if budget.isSpent { return found }
+                    // Even pairs that need no probe take time.
+                    pairs += 1
+                    if pairs % 16 == 0 { budget.take() }
+                    guard
+                        let target = partition.addresses[destination].samples.first(where: {
+                            $0 != address && !client.declared.contains($0)
+                        }),
+                        target.family == address.family
+                    else { continue }
+                    let asked =
+                        published.map { ($0[target] ?? Services()).intersection(Services(services)) }
+                        ?? Services(services)
+                    walk(FirstPacket(source: address, destination: target, service: 0), asked, from: client) {
+                        arrival, passage in
+                        guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {
+                            return
+                        }
+                        let way = Way(
+                            from: client.id, to: arrival.at, source: source, destination: destination,
+                            isFromDeclared: client.declared.contains(address), isToDeclared: arrival.isDeclared)
+                        found[way, default: []].add(passage())
+                    }
+                }
+            }
+        }
+        return found
+    }
+
+    /// Probes the first service, then the first that may fare differently, and so on. The same for source ports.
+    private func walk(
+        _ start: FirstPacket, _ services: Services, from client: Terminal,
+        _ take: (ProbeResult.Arrival, () -> OpenServices) -> Void
+    ) {
+        var probe = start
+        var seen: Set = [Int(probe.sourcePort)]
+        var unseen = Array(seen)
+        while let sourcePort = unseen.popLast() {
+            probe.sourcePort = UInt16(sourcePort)
+            for range in services.ranges {
+                probe.service = range.lowerBound
+                while probe.service < range.upperBound, !budget.isSpent {
+                    let result = prober.send(probe, from: client)
+                    let end = min(probe.service + result.span, range.upperBound)
+                    for arrival in result.arrivals {
+                        take(arrival) {
+                            OpenServices(
+                                services: Services(probe.service..<end), rules: reasons(arrival.rules), probe: probe)
+                        }
+                    }
+                    if result.isHopeless, !routesBySource, !redirected.contains(probe.destination.number) { return }
+                    if !result.sourcePorts.isEmpty {
+                        unseen += ([1] + result.sourcePorts.sorted()).filter {
+                            (1...0xffff).contains($0) && seen.insert($0).inserted
+                        }
+                    }
+                    probe.service = end
+                }
+            }
+        }
+    }
+
+    /// Without the lines that all security groups have.
+    private func reasons(_ rules: [RuleReference]) -> [RuleName] {
+        rules.compactMap(prober.fabric.name).filter { !$0.list.hasPrefix("group ") || $0.text.hasPrefix("lets ") }
+    }
+
+    private func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {
+        let server = byID[arrival.at]
+        switch party {
+        case .anything: return true
+        case .outside:
+            return server != nil && isForeign(arrival.at) || server?.port.leadsOutside == true
+                || server?.leadsOutside == true && !arrival.isDeclared
+        case .network(let network):
+            let isTranslated = arrival.isDeclared && !isForeign(arrival.at) && redirected.contains(asked.number)
+            return network.contains(asked)
+                || isTranslated && asked.family == network.family
+                    && server?.declared.contains(where: network.contains) == true
+        default: return server.map { includes(party, $0) } ?? false
+        }
+    }
+
+    func sources(of client: Terminal, in party: Party) -> [(class: Int, address: IPAddress)] {
+        let isOwnMachine = party == .outside && !isForeign(client.id) && !client.port.leadsOutside
+        let others = partition.addressClasses(in: isOwnMachine ? client.beyond : client.spare.union(client.beyond)).map
+        { partition.addresses[$0].samples[0] }
+        budget.take(others.count / 16)
+        return ((isOwnMachine ? [] : client.declared) + others.filter { prober.neighbor($0, of: client.index) == nil })
+            .compactMap { address in
+                if case .network(let network) = party, !network.contains(address) { return nil }
+                return partition.addressClass(of: address).map { ($0, address) }
+            }
+    }
+
+    /// The classes of all addresses by which packets may come to some terminals.
+    private func destinations(of servers: [Terminal], _ party: Party) -> [Int] {
+        var found = servers.contains { !$0.beyond.isEmpty } ? .routed : Addresses(servers.flatMap(\.addresses.ranges))
+        if case .network(let network) = party { found = Addresses(networks: [network]) }
+        var before: Addresses?
+        while exchange(&before, with: found) != found, budget.take(redirections.count / 4) {
+            for redirection in redirections where redirection.to.contains(where: { found.contains($0.number) }) {
+                found.formUnion(redirection.from)
+            }
+        }
+        return partition.addressClasses(in: found)
+    }
+
+    /// All that hosts send into a router: the targets of published ports.
+    private func published(by path: DevicePath) -> [IPAddress: Services] {
+        guard let router = region.whole.routers[path] else { return [:] }
+        var targets = router.publications.map { publication in
+            let machine = publication.machine(behind: path).flatMap { region.whole.ports[$0] }
+            return (
+                publication.published,
+                machine?.addresses.map(\.address) ?? Transit.pools(of: router)[publication.pool ?? ""] ?? []
+            )
+        }
+        for server in terminals
+        where !server.port.published.isEmpty && region.whole.outsideRouter(of: server.port.path.device)?.path == path {
+            targets += server.port.published.map { ($0, server.declared) }
+        }
+        var found: [IPAddress: Services] = [:]
+        for (ports, addresses) in targets {
+            let first = Service.number(ports.transport.number, port: ports.target)
+            for address in addresses {
+                found[address, default: Services()].insert(contentsOf: first..<first + Int(ports.count))
+            }
+        }
+        return found
+    }
+
+    private func noteGaps(of ends: [Terminal], hasStrangers: Bool) {
+        for end in ends {
+            let path = end.port.path
+            if case .trunk = end.port.vlan {
+                prober.gaps.insert(
+                    Gap(tenant: end.tenant, text: "tagged frames of trunks at \(path.device) weren't tried"))
+            }
+            if region.whole.bridges[path.device]?.advertised.isEmpty == false, !end.declared.isEmpty,
+                !end.declared.contains(where: { $0.family == .ipv6 })
+            {
+                prober.gaps.insert(
+                    Gap(
+                        tenant: end.tenant,
+                        text: "addresses that machines of \(path.device) make by SLAAC weren't tried"))
+            }
+        }
+        if hasStrangers {
+            prober.gaps.formUnion(
+                region.fixtures.filter(region.dangles).compactMap { prober.distinctions[.port($0.path)]?.gap })
+        }
+    }
+}
+
+extension [OpenServices] {
+    var services: Services { reduce(Services()) { $0.union($1.services) } }
+    /// Those that need no special source port.
+    var usual: [OpenServices] { filter { $0.probe.sourcePort == FirstPacket.usualPort } }
+
+    /// The usual source port comes first, so others add only what it can't open.
+    fileprivate mutating func add(_ passage: OpenServices) {
+        var passage = passage
+        if passage.probe.sourcePort != FirstPacket.usualPort { passage.services.subtract(services) }
+        guard let first = passage.services.ranges.first else { return }
+        passage.probe.service = first.lowerBound
+        if let same = firstIndex(where: { $0.rules == passage.rules && $0.probe.sourcePort == passage.probe.sourcePort }
+        ) {
+            self[same].services.formUnion(passage.services)
+        } else {
+            append(passage)
+        }
+    }
+}
