@@ -126,27 +126,31 @@ let clusterLayer: [Target] = [
         "Cluster/Store",
         ["Consensus", "Fields", "Linux", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix], compact),
     target("Cluster/Diagnosis", ["Fields", "Wire"], small),
+    target("Cluster/Answers", ["Fields", "Reachability", "Topology", "Wire"], small),
+    target("Cluster/Client", ["Answers", "Fields", "Store", "TLS", "Topology", nioCore, nioHTTP, nioPosix], small),
     target(
-        "Cluster/Founding", ["API", "Consensus", "Linux", "Store", "TLS", "Topology", "Wire", nioCore, nioPosix], small),
+        "Cluster/Founding",
+        ["Answers", "Client", "Consensus", "Linux", "Store", "TLS", "Topology", "Wire", nioCore, nioPosix], small),
     target(
         "Cluster/Doctor",
         [
-            "API", "Consensus", "Diagnosis", "HTTP", "Linux", "Netlink", "Store", "TLS", "Topology", "Wire", nioCore,
-            nioHTTP, nioPosix,
+            "Answers", "Client", "Consensus", "Diagnosis", "HTTP", "Linux", "Netlink", "Store", "TLS", "Topology",
+            "Wire", nioCore, nioHTTP, nioPosix,
         ], small),
     target("Cluster/Console", ["CConsole", "HTTP", nioCore, nioHTTP], small),
     target(
         "Cluster/Endpoints",
         [
-            "Fields", "HTTP", "Linux", "Machines", "Manifest", "Reachability", "Store", "TLS", "Topology", "Wire",
-            nioCore, nioHTTP,
+            "Answers", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Reachability", "Store", "TLS", "Topology",
+            "Wire", nioCore, nioHTTP,
         ], compact),
     target(
         "Cluster/API",
         [
-            "Agent", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric", "Fields",
-            "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Machines", "Manifest", "Netlink",
-            "Neutron", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
+            "Agent", "Answers", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric",
+            "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Machines", "Manifest",
+            "Netlink", "Neutron", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            nioPosix,
         ], small),
 ]
 
@@ -154,7 +158,13 @@ let clusterLayer: [Target] = [
 let integrationsLayer: [Target] = [
     target(
         "Integrations/Runtimes",
-        ["API", "Endpoints", "Fields", "HostStack", "Linux", "Machines", "Netlink", "Store", "Topology", "Wire"], small),
+        ["Answers", "Client", "Fields", "HostStack", "Linux", "Machines", "Netlink", "Topology", "Wire"], small),
+    target(
+        "Integrations/Docker",
+        [
+            "API", "Answers", "Client", "Endpoints", "Fields", "HostStack", "Linux", "Machines", "Netlink", "Runtimes",
+            "Store", "Topology", "Wire",
+        ], small),
     target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
 ]
 
@@ -163,23 +173,23 @@ let programLayer: [Target] = [
     target(
         "Program/Node",
         [
-            "API", "Agent", "CLinux", "Consensus", "Datapath", "Diagnosis", "Doctor", "Encryption", "Endpoints",
-            "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway", "Gossip", "Health", "HostSide",
-            "HostStack", "Linux", "Machines", "Names", "Netlink", "Reachability", "Runtimes", "SQLite", "Simulation",
-            "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
+            "API", "Agent", "Answers", "CLinux", "Consensus", "Datapath", "Diagnosis", "Docker", "Doctor", "Encryption",
+            "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway", "Gossip", "Health",
+            "HostSide", "HostStack", "Linux", "Machines", "Names", "Netlink", "Reachability", "Runtimes", "SQLite",
+            "Simulation", "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
         ], small),
     target(
         "Program/Lab",
         [
-            "API", "CLinux", "Endpoints", "Fields", "Founding", "Gateway", "Linux", "Manifest", "Netlink", "Store",
+            "Answers", "CLinux", "Client", "Fields", "Founding", "Gateway", "Linux", "Manifest", "Netlink", "Store",
             "Topology", "Wire",
         ], small),
     target(
         "Program/Command",
         [
-            "API", "Consensus", "Console", "Diagnosis", "Doctor", "Endpoints", "Fields", "Founding", "Gateway", "HTTP",
-            "Lab", "Linux", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS", "Topology", "Wire",
-            argumentParser, nioCore, nioHTTP, nioPosix,
+            "Answers", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Endpoints", "Fields", "Founding",
+            "Gateway", "HTTP", "Lab", "Linux", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS",
+            "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .executableTarget(
         name: "selvage",
@@ -193,7 +203,7 @@ let programLayer: [Target] = [
 let unitTests: [Target] = [
     tests(
         "Agent", ["Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Simulation", "Topology", "Wire"]),
-    tests("Command", ["API", "Endpoints"]),
+    tests("Command", ["API", "Answers", "Client", "Endpoints"]),
     tests("Consensus", ["ClusterSimulation"]),
     tests("Datapath", ["CLinux", "HostStack", "Linux", "Netlink", "Wire"]),
     tests("Diagnosis", ["Fields", "Topology", "Wire"]),
@@ -201,8 +211,8 @@ let unitTests: [Target] = [
     tests(
         "Endpoints",
         [
-            "API", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron", "Simulation",
-            "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            "API", "Answers", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron",
+            "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
         ]),
     tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
     tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),

@@ -49,7 +49,8 @@ import Wire
 
     /// Sends a message as a relay does that is not told where servers are.
     private func forward(
-        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: TestHost, at port: String = "t/a/relay"
+        _ message: DHCPv6Message, link: String, peer: String = "fe80::1234", _ host: TestHost,
+        at port: String = "t/a/relay"
     ) -> Carried {
         let data = message.encoded()
         let servers = DHCPv6Message.siteServers

@@ -36,7 +36,8 @@ import Wire
     private let chosen = ["232.1.1.1", "232.1.1.2"].map(address)
 
     /// An IGMPv3 report of one record with one source: 5 allows, 6 blocks (RFC 3376 section 4.2.12).
-    private func report(_ host: TestHost, _ port: String, _ type: UInt8, _ group: IPAddress, _ source: IPAddress) -> [UInt8]
+    private func report(_ host: TestHost, _ port: String, _ type: UInt8, _ group: IPAddress, _ source: IPAddress)
+        -> [UInt8]
     {
         var message: [UInt8] = [0x22, 0, 0, 0, 0, 0, 0, 1, type, 0, 0, 1]
         for address in [group, source] {

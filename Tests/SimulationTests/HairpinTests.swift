@@ -55,7 +55,8 @@ import Wire
 
     /// What a machine sends to the virtual address, or to what else is said.
     private func ask(
-        _ host: TestHost, _ from: (String, String), _ port: UInt16, _ to: (String, UInt16), _ ip: UInt8 = IPProtocol.tcp,
+        _ host: TestHost, _ from: (String, String), _ port: UInt16, _ to: (String, UInt16),
+        _ ip: UInt8 = IPProtocol.tcp,
         via: String = "t/gw/a"
     ) -> Carried {
         host.carry(host.packet(ip, from.0, from.1, port, to.0, to.1, via: via), at: from.0)

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Endpoints
 import Fields
 import HTTP
+import Linux
 import Store
 import TLS
 import Topology
@@ -67,7 +69,7 @@ struct CredentialEndpoints {
             let authority = state.authorities.count == 1 ? state.authorities.keys.first : nil
             record = ClientRecord(
                 serial: serial, authority: authority ?? "",
-                notAfter: wallClock() + Int64(longestCertificateDays) * 86_400)
+                notAfter: wallSeconds() + Int64(longestCertificateDays) * 86_400)
         case (nil, let pem?): record = try Self.record(ofPEM: pem, in: state)
         default: throw .invalid("request", "needs either serial or certificate", "send one of them")
         }

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Console
 import Endpoints
 import Fields
 import HTTP
+import Linux
 import NIOCore
 import NIOHTTP1
 import Neutron
@@ -57,7 +59,7 @@ struct NeutronEndpoints {
 
     private func answer(_ request: NeutronRequest, _ call: Call) async throws -> Reply {
         var request = request
-        (request.project, request.time) = (call.caller.tenant, rfc3339(wallClock()))
+        (request.project, request.time) = (call.caller.tenant, rfc3339(wallSeconds()))
         if request.method != "GET" { try call.mayWrite(call.caller.tenant) }
         if call.body.readableBytes > 0 {
             do { request.body = try Value(json: call.body.bytes) } catch {

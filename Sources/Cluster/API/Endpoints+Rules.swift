@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Endpoints
 import Fields
 import HTTP

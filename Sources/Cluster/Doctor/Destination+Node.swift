@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
 import Diagnosis
 import Linux
 import Store

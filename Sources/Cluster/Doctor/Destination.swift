@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Client
 import Consensus
 import Diagnosis
 import Glibc

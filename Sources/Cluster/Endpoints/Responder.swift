@@ -169,8 +169,9 @@ private final class AcceptedRequest: PendingRequest {
     /// Lower for endpoints that are open or expect no body.
     let bodyLimit: Int
 
-    fileprivate init(_ route: SharedEndpoint, _ call: Call, type: String?, onFailure: @escaping @Sendable (Int, String) -> Void)
-    {
+    fileprivate init(
+        _ route: SharedEndpoint, _ call: Call, type: String?, onFailure: @escaping @Sendable (Int, String) -> Void
+    ) {
         self.onFailure = onFailure
         (self.route, self.call, self.type) = (route, call, type)
         let limit = route.endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit

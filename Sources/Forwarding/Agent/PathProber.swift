@@ -264,7 +264,8 @@ package final class PathProber: Sendable {
     /// MAC of any tunnel's end, for BFD (RFC 8971).
     private static let destinationMAC = MACAddress(bits: 0x0000_5e00_5202)
 
-    private func probes(_ effects: [PathMonitor<TunnelPath>.Effect], _ state: inout State, _ now: UInt64) -> [BFDProbe] {
+    private func probes(_ effects: [PathMonitor<TunnelPath>.Effect], _ state: inout State, _ now: UInt64) -> [BFDProbe]
+    {
         var probes: [BFDProbe] = []
         for effect in effects {
             guard case .send(let path, let packet) = effect, let target = state.targets[path] else { continue }

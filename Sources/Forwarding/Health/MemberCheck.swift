@@ -53,7 +53,9 @@ struct MemberCheck {
         let (monitor, tls) = (monitor, tls)
         return ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                guard monitor.isHTTP else { return try channel.pipeline.syncOperations.addHandler(FailureHandler(answer)) }
+                guard monitor.isHTTP else {
+                    return try channel.pipeline.syncOperations.addHandler(FailureHandler(answer))
+                }
                 let pipeline = channel.pipeline.syncOperations
                 if monitor.kind == .https {
                     try pipeline.addHandler(

@@ -78,7 +78,9 @@ extension Search {
     /// - Parameters:
     ///   - viewer: the tenant that mustn't learn of others.
     ///   - users: the open connections of a passage.
-    func openings(_ ways: [Way: [OpenServices]], for viewer: String?, users: ((Way, OpenServices) -> Set<ConnectionTuple>)? = nil)
+    func openings(
+        _ ways: [Way: [OpenServices]], for viewer: String?, users: ((Way, OpenServices) -> Set<ConnectionTuple>)? = nil
+    )
         -> [Opening]
     {
         let view = viewer.map { TenantView($0, self) }

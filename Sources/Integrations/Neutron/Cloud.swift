@@ -106,7 +106,6 @@ extension Value {
         text.flatMap { IPAddress($0) }.map { Prefix($0, length: $0.family.width) }
             ?? (try? InterfaceAddress(parsing: text ?? ""))?.network
     }
-    static func text(_ value: some CustomStringConvertible) -> Value { .string(value.description) }
 
     var id: String { string("id") }
     var project: String { string("project_id") }

@@ -5,7 +5,7 @@ import Topology
 import Wire
 
 /// The settings of a container's port, gathered from its network's options, its labels and the runtime's own flags. Later ones win.
-struct ContainerOptions {
+package struct ContainerOptions {
     /// The fields of an ``InterfaceRequest``.
     private var fields: Value = ["keep": "60"]
     private var port: String?
@@ -15,10 +15,10 @@ struct ContainerOptions {
     private(set) var socket: String?
     var bridge: String { fields["bridge"]?.text ?? "" }
 
-    static let networkKeys = ["bridge", "security", "keep", "socket", "publish"]
+    package static let networkKeys = ["bridge", "security", "keep", "socket", "publish"]
     private static let containerKeys = ["name", "port", "address", "mac", "security"]
 
-    init(network: Value, owner: String) throws {
+    package init(network: Value, owner: String) throws {
         for member in network.members {
             guard Self.networkKeys.contains(member.key) else { throw Self.unknown(member.key, Self.networkKeys) }
             set(member.key, member.value)
@@ -32,7 +32,7 @@ struct ContainerOptions {
     }
 
     /// Takes the labels, annotations or arguments such as `selvage.security` and `SELVAGE_SECURITY`.
-    mutating func add(labels: Value) throws {
+    package mutating func add(labels: Value) throws {
         for member in labels.members where ["selvage.", "selvage_"].contains(member.key.prefix(8).lowercased()) {
             let key = member.key.dropFirst(8).lowercased()
             guard Self.containerKeys.contains(key) else {
@@ -44,7 +44,7 @@ struct ContainerOptions {
     }
 
     /// Ignores an empty value. Lists may be texts with commas; or with `+`, where a command line has another use for commas.
-    mutating func set(_ key: String, _ value: Value) {
+    package mutating func set(_ key: String, _ value: Value) {
         let words = value.items.compactMap(\.text).flatMap { $0.split { ", +".contains($0) } }
         if words.isEmpty { return }
         switch key {
@@ -63,7 +63,7 @@ struct ContainerOptions {
     }
 
     /// Runtimes add aliases by themselves, so one that no port can have must not fail a start.
-    static func aliases(in list: Value) -> Set<String> {
+    package static func aliases(in list: Value) -> Set<String> {
         Set(list.items.compactMap(\.text).filter { isValidName($0) }.prefix(16))
     }
 
@@ -87,7 +87,7 @@ struct ContainerOptions {
         fields["qos"] = quality
     }
 
-    func request() throws -> InterfaceRequest {
+    package func request() throws -> InterfaceRequest {
         var request = try InterfaceRequest(checking: fields, as: "the network")
         guard ["true", "false"].contains(publishes.words()) else {
             throw MachineError(.invalid, "publish", "is \(publishes.words())", "use true or false")
@@ -108,12 +108,12 @@ struct ContainerOptions {
 }
 
 extension Value {
-    var number: Int? { text.flatMap { Int($0) } }
+    package var number: Int? { text.flatMap { Int($0) } }
 }
 
 extension PublishedPort {
     /// Checks a runtime's mapping. There may be one for each of 65,535 ports.
-    init(_ transport: String, address: Value, port: Int?, target: Int?, count: Int = 1) throws {
+    package init(_ transport: String, address: Value, port: Int?, target: Int?, count: Int = 1) throws {
         guard let port, port != 0 else {
             throw MachineError(.invalid, "a published port", "has no number on the host", "name both, as in -p 8080:80")
         }

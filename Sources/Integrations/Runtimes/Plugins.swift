@@ -36,13 +36,12 @@ func message(_ error: any Error) -> String {
 
 extension Value {
     /// A nested member, or null. Keys are compared as Go does, without regard to case: runtimes differ in it.
-    subscript(at keys: String...) -> Value {
+    package subscript(at keys: String...) -> Value {
         keys.reduce(self) { value, key in
             value.members.first { $0.key.lowercased() == key.lowercased() }?.value ?? .null
         }
     }
 
     /// Go writes a missing text as an empty one.
-    var word: String? { text == "" ? nil : text }
-    static func text(_ value: some CustomStringConvertible) -> Value { .string(value.description) }
+    package var word: String? { text == "" ? nil : text }
 }

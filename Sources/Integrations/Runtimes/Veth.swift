@@ -8,11 +8,11 @@ import Wire
 /// The veth pair of a container. Its names follow from the runtime's ids, so that every call finds it without a record.
 package struct Veth: Sendable {
     /// The end that is bound to a port.
-    let name: String
+    package let name: String
     /// The other end, while it is on the host. Docker moves it into the container, and back when the container ends.
-    var spare: String { "sc" + name.dropFirst(2) }
+    package var spare: String { "sc" + name.dropFirst(2) }
 
-    init(for ids: String...) { name = "sv" + shortHash(ids.joined(separator: "/"), 13) }
+    package init(for ids: String...) { name = "sv" + shortHash(ids.joined(separator: "/"), 13) }
 
     /// `nil` for interfaces of others.
     package init?(named name: String) {
@@ -29,10 +29,10 @@ package struct Veth: Sendable {
         return veth.isInContainer || starting.withLock { $0[interface].map { $0 > .now } ?? false }
     }
 
-    var isInContainer: Bool { interfaceExists(name) && !interfaceExists(spare) }
+    package var isInContainer: Bool { interfaceExists(name) && !interfaceExists(spare) }
 
     /// Keeps the pair's port from looking left over for a minute, or until ``remove()``.
-    func expect() {
+    package func expect() {
         Self.starting.withLock {
             $0 = $0.filter { $0.value > .now }
             $0[name] = .now + .seconds(60)

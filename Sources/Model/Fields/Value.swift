@@ -165,3 +165,7 @@ extension Value: Codable {
         }
     }
 }
+
+extension Value {
+    package static func text(_ value: some CustomStringConvertible) -> Value { .string(value.description) }
+}

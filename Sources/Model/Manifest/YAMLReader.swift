@@ -171,7 +171,8 @@ package final class YAMLReader {
                 "the file is not text: \(problem)", "save it as plain text in UTF-8", at: .init(line: line, column: 1))
         }
         return Failure(
-            problem.lowercased().contains("maximum nesting") ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
+            problem.lowercased().contains("maximum nesting")
+                ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
             "check indentation, quotes and braces near this place", at: .init(parser.pointee.problem_mark))
     }
 }

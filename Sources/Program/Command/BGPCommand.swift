@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
 import Foundation
 import Lab
@@ -21,7 +21,7 @@ struct BGPCommand: AsyncParsableCommand {
         @OptionGroup var node: NodeOptions
         @OptionGroup var output: OutputOptions
 
-        func perform() async throws { try await node.report(Questions.uplinks, output: output, show: show) }
+        func perform() async throws { try await node.report(Reports.uplinks, output: output, show: show) }
 
         private func show(_ answers: [(host: String, answer: [UplinkAnswer])]) {
             let uplinks = answers.flatMap { host, list in list.map { (host, $0) } }

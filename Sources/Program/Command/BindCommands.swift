@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
-import Endpoints
+import Client
 import Fields
 import Foundation
 
@@ -38,7 +38,7 @@ private enum Binding {
 
     /// Prints the reason if a port isn't active on its host.
     static func noteProblem(of port: String, on host: String, _ client: ClientOptions) async {
-        let status = try? await client.ask { try await $0.ask(Questions.status, host: host) }
+        let status = try? await client.ask { try await $0.ask(Reports.status, host: host) }
         guard let problem = status?.ports.first(where: { $0.port == port })?.problem else { return }
         note("\(host): \(problem): nothing reaches \(port) there yet")
     }
@@ -162,7 +162,7 @@ struct MigrateCommand: ReportingCommand {
     /// Waits until the host has caught up with the queried node.
     private func waitForState() async throws {
         for _ in 0..<30 {
-            let known = try? await client.ask { try await $0.ask(Questions.replication, host: host) }
+            let known = try? await client.ask { try await $0.ask(Reports.replication, host: host) }
             // Binding to an unreachable host is allowed: it takes effect when the interface appears.
             guard let known else { return }
             if known.peers.allSatisfy({ $0.missing == 0 && $0.backlog == 0 }) { return }

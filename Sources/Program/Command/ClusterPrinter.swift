@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
-import Endpoints
+import Answers
 
 /// Prints the cluster's status.
 enum ClusterPrinter {

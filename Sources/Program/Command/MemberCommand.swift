@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
-import Endpoints
+import Client
 import Fields
 import Foundation
 import Topology

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
+import Client
 import Lab
 
 /// Options that select the nodes of a diagnostic command.
@@ -14,7 +15,7 @@ struct NodeOptions: ParsableArguments {
         guard let lab = try client.lab() else {
             let node = try client.clients()[0]
             if let host { return [(host, node)] }
-            return [(try await node.ask(Questions.status).host, node)]
+            return [(try await node.ask(Reports.status).host, node)]
         }
         let hosts = try lab.hosts()
         if let host {
@@ -35,7 +36,7 @@ struct NodeOptions: ParsableArguments {
     ///
     /// - Parameter timeout: for the answers of the other nodes.
     func askEverywhere<Answer>(
-        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], timeout: Duration = .seconds(30)
+        _ question: NodeReport<Answer>, _ arguments: [String: String?] = [:], timeout: Duration = .seconds(30)
     ) async throws -> [(host: String, answer: Answer?)] {
         let client = try client.clients()[0]
         let own = try await client.ask(question, arguments)
@@ -62,7 +63,7 @@ struct NodeOptions: ParsableArguments {
     ///   - output: selects JSON or YAML by host in place of `show`.
     ///   - incomplete: exit status if a node was unreachable.
     func report<Answer>(
-        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], output: OutputOptions? = nil,
+        _ question: NodeReport<Answer>, _ arguments: [String: String?] = [:], output: OutputOptions? = nil,
         incomplete: Int32 = ExitStatus.failed, show: ([(host: String, answer: Answer)]) throws -> Void
     ) async throws {
         let places = try await places()

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
+import Client
 import Fields
 import Foundation
 import Founding
@@ -32,7 +33,7 @@ struct TraceCommand: ReportingCommand {
 
     func perform() async throws {
         let arguments = ["port": port, "packet": packet.joined(separator: " ")]
-        let answer = try await node.client.ask { try await $0.ask(Questions.trace, arguments, host: node.host) }
+        let answer = try await node.client.ask { try await $0.ask(Reports.trace, arguments, host: node.host) }
         guard output.isTable else { return try output.show(answer) {} }
         show(answer)
         for next in answer.next {
@@ -65,7 +66,7 @@ struct FlowsCommand: ReportingCommand {
     @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
     @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
 
-    func perform() async throws { try await node.report(Questions.flows, show: show) }
+    func perform() async throws { try await node.report(Reports.flows, show: show) }
 
     private func show(_ answers: [(host: String, answer: [FlowAnswer])]) throws {
         var everything: [String: [FlowAnswer]] = [:]
@@ -124,10 +125,10 @@ struct RulesCommand: ReportingCommand {
     private func askHosts() async throws {
         let arguments = ["matching": matching]
         guard all || output.isTable, try node.meansCluster else {
-            return try await node.report(Questions.rules, arguments, output: output) { show($0.flatMap(\.answer)) }
+            return try await node.report(Reports.rules, arguments, output: output) { show($0.flatMap(\.answer)) }
         }
         var byHost: [String: [RuleAnswer]] = [:]
-        for (host, answer) in try await node.askEverywhere(Questions.rules, arguments) {
+        for (host, answer) in try await node.askEverywhere(Reports.rules, arguments) {
             byHost[host] = answer
             if answer == nil { note("\(host): its node doesn't answer, so its packets aren't counted") }
         }
@@ -156,7 +157,7 @@ struct TunnelsCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
 
     func perform() async throws {
-        try await node.report(Questions.tunnels, output: output) { answers in
+        try await node.report(Reports.tunnels, output: output) { answers in
             output.table(
                 [
                     "HOST", "TO", "BY", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED", "ENCRYPTED",
@@ -194,12 +195,12 @@ struct DatapathCommand: ReportingCommand {
     @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
 
-    func perform() async throws { try await node.report(Questions.datapath, output: output) { $0.forEach(show) } }
+    func perform() async throws { try await node.report(Reports.datapath, output: output) { $0.forEach(show) } }
 
     private func show(_ host: String, _ answer: DatapathAnswer) {
         print("\(host)  \(answer.kind)")
         for port in answer.ports { if let warning = port.warning { print("  warning: \(port.name): \(warning)") } }
-        output.counters(answer.counters.filter(PacketCounts.isTrouble), prefix: "  problem: ")
+        output.counters(answer.counters.filter(DatapathAnswer.isTrouble), prefix: "  problem: ")
         // What routers and bridges consume isn't lost.
         output.counters(
             answer.drops.filter { $0[0] != "consumed" }.map { [String($0[0].trimmingPrefix("dropped ")), $0[1]] },
@@ -214,7 +215,7 @@ struct DatapathCommand: ReportingCommand {
                     + (port.sendErrors > 0 ? ", \(port.sendErrors) not sent" : "")
                     + (port.bound.map { "  \($0)" } ?? ""))
         }
-        output.counters(answer.counters.filter { !PacketCounts.isTrouble($0) })
+        output.counters(answer.counters.filter { !DatapathAnswer.isTrouble($0) })
     }
 }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
+import Client
 import Diagnosis
 import Doctor
 import Foundation
@@ -83,7 +84,7 @@ extension Patient {
             case .forbidden, .absent(.silent), .absent(.stopped): return (outcome, nil)
             case .measured, .absent:
                 let status = await within(seconds: Self.querySeconds) {
-                    try? await node.client.ask(Questions.status, host: node.host)
+                    try? await node.client.ask(Reports.status, host: node.host)
                 }
                 return (outcome, status ?? nil)
             }

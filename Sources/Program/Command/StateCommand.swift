@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
+import Client
 
 /// `selvage state`.
 struct StateCommand: AsyncParsableCommand {
@@ -29,7 +30,7 @@ extension StateCommand {
         @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
 
         func perform() async throws {
-            try await node.report(Questions.state, ["matching": matching], output: output) { answers in
+            try await node.report(Reports.state, ["matching": matching], output: output) { answers in
                 for (host, whole) in answers {
                     let answer = checks ? whole : whole.withoutHealthChecks
                     let shown = answer.connections.count
@@ -124,7 +125,7 @@ extension StateCommand {
         @OptionGroup var output: OutputOptions
 
         func perform() async throws {
-            try await node.report(Questions.replication, output: output) { answers in
+            try await node.report(Reports.replication, output: output) { answers in
                 output.table(
                     [
                         "HOST", "PEER", "HEARD", "WAITING", "UNACKED", "MISSING", "SENT", "RECEIVED", "RESENT",
@@ -173,7 +174,7 @@ extension StateCommand {
 
         func perform() async throws {
             var (differs, summary) = (false, [String]())
-            let (a, b) = (try await ask(Questions.replication, one), try await ask(Questions.replication, other))
+            let (a, b) = (try await ask(Reports.replication, one), try await ask(Reports.replication, other))
             for kind in a.kinds {
                 guard let same = b.kinds.first(where: { $0.kind == kind.kind }) else { continue }
                 let (left, right) = (kind.origins.values.reduce(0, +), same.origins.values.reduce(0, +))
@@ -191,7 +192,7 @@ extension StateCommand {
             if differs { throw ExitCode(1) }
         }
 
-        private func ask<Answer>(_ question: NodeQuestion<Answer>, _ host: String) async throws -> Answer {
+        private func ask<Answer>(_ question: NodeReport<Answer>, _ host: String) async throws -> Answer {
             guard let (_, client) = try await node.places().first else {
                 throw ValidationError("there is no node to query")
             }
@@ -199,7 +200,7 @@ extension StateCommand {
         }
 
         private func lines(_ host: String) async throws -> Set<String> {
-            let state = try await ask(Questions.state, host)
+            let state = try await ask(Reports.state, host)
             // Unanswered connections exist only on the hosts that may receive their answer.
             let isShared = { (phase: String) in phase != "opening" && phase != "unanswered" }
             return Set(

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
 import Fields
 import Topology
@@ -20,12 +20,12 @@ struct StatusCommand: ReportingCommand {
     func perform() async throws {
         guard all || output.isTable, try node.meansCluster else {
             return try await node.report(
-                Questions.status, incomplete: strict ? ExitStatus.failed : ExitStatus.unavailable
+                Reports.status, incomplete: strict ? ExitStatus.failed : ExitStatus.unavailable
             ) {
                 try show($0.map(\.answer))
             }
         }
-        let answers = try await node.askEverywhere(Questions.status, timeout: Self.timeout)
+        let answers = try await node.askEverywhere(Reports.status, timeout: Self.timeout)
         let silent = answers.filter { $0.answer == nil }.map {
             "\($0.host): its node doesn't answer: run selvage doctor on \($0.host)"
         }

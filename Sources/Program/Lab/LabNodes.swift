@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
-import Endpoints
+import Answers
+import Client
 import Foundation
 import Founding
 import Glibc
@@ -30,7 +30,7 @@ struct LabNodes: Sendable {
     }
 
     func status(_ host: String) -> StatusAnswer? {
-        try? LabNodes.wait { try await client(host, seconds: 3).ask(Questions.status) }
+        try? LabNodes.wait { try await client(host, seconds: 3).ask(Reports.status) }
     }
 
     func cluster(_ host: String) -> ClusterAnswer? {
@@ -39,7 +39,7 @@ struct LabNodes: Sendable {
 
     /// Whether a node has received flow state from all others.
     func hasFlowStateOfAll(_ host: String) -> Bool {
-        let answer = try? LabNodes.wait { try await client(host, seconds: 3).ask(Questions.replication) }
+        let answer = try? LabNodes.wait { try await client(host, seconds: 3).ask(Reports.replication) }
         return answer?.peers.allSatisfy { $0.heardSeconds != nil } == true
     }
 

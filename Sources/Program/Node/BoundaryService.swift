@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Consensus
 import Datapath
 import FoundationEssentials

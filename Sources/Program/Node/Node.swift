@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Answers
 import Datapath
 import Encryption
 import Founding

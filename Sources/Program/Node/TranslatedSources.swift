@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Wire
 
 /// The addresses that hosts behind NAT send from. Such an address is the source of the host's authenticated connection to this node.

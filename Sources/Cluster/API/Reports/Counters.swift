@@ -223,14 +223,3 @@ package struct ReplicationCounts: Counts {
             help: "Rows not written because too many waited."),
     ]
 }
-
-extension PacketCounts {
-    /// Whether a pair of name and value counts packets or requests that this host couldn't handle.
-    package static func isTrouble(_ row: [String]) -> Bool {
-        // Scanners and doctor's probes are refused by design.
-        row[1] != "0" && row[0] != "encrypted packets refused"
-            && ["lost", "overflows", "refus", "full", "limited", "not found", "too many"].contains {
-                row[0].contains($0)
-            }
-    }
-}

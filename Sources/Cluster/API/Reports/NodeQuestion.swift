@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Encryption
 import Endpoints
 import Fields
@@ -11,37 +12,37 @@ import Store
 import Topology
 import Wire
 
-/// The diagnostic questions that nodes answer. Endpoints, their OpenAPI description, forwarding between nodes and the client's calls
+/// The diagnostic questions that nodes answer. Endpoints, their OpenAPI description and forwarding between nodes
 /// follow from these declarations.
 package enum Questions {
     package static let status = NodeQuestion(
-        "status", "Status of a node: datapath, ports, problems.", on: .status,
+        Reports.status, "Status of a node: datapath, ports, problems.", on: .status,
         gather: { try? await $0.replica.status() }, answer: { StatusAnswer($0, $1) })
     package static let flows = NodeQuestion(
-        "flows", "The installed flows, with their packets and bytes.", on: .details
+        Reports.flows, "The installed flows, with their packets and bytes.", on: .details
     ) { node, _ in FlowAnswer.all(node.agent) }
     package static let datapath = NodeQuestion(
-        "datapath", "Ports, counters, and reasons of dropped packets.", on: .details
+        Reports.datapath, "Ports, counters, and reasons of dropped packets.", on: .details
     ) { node, _ in try DatapathAnswer(node.agent) }
     package static let state = NodeQuestion(
-        "state", "Connections that a node knows, up to 1,000.",
+        Reports.state, "Connections that a node knows, up to 1,000.",
         ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."], on: .details
     ) { StateAnswer($0.agent, matching: $1["matching"]) }
     package static let replication = NodeQuestion(
-        "replication", "Replication of flow state between a node and the others.", on: .status
+        Reports.replication, "Replication of flow state between a node and the others.", on: .status
     ) { node, _ in ReplicationAnswer(node) }
     package static let tunnels = NodeQuestion(
-        "tunnels", "Status of the tunnels from a node's host to the other hosts.", on: .status
+        Reports.tunnels, "Status of the tunnels from a node's host to the other hosts.", on: .status
     ) { node, _ in TunnelAnswer.all(node) }
     package static let uplinks = NodeQuestion(
-        "uplinks", "Uplinks of a node's host, and their BGP sessions.", on: .status,
+        Reports.uplinks, "Uplinks of a node's host, and their BGP sessions.", on: .status,
         gather: { await $0.daemons() }, answer: { UplinkAnswer.all($0.agent, daemons: $1) })
     package static let rules = NodeQuestion(
-        "rules", "Packets that matched rules of chains, security groups and translations since a node started.",
+        Reports.rules, "Packets that matched rules of chains, security groups and translations since a node started.",
         ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], on: .details
     ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
     package static let trace = NodeQuestion(
-        "trace", "Trace a simulated packet step by step. Nothing is sent.",
+        Reports.trace, "Trace a simulated packet step by step. Nothing is sent.",
         [
             "port": "The port where the packet arrives, `tenant/device/port`.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
@@ -103,7 +104,7 @@ protocol AnyQuestion: Sendable {
 
 /// A diagnostic question, and how a node answers it. A repeated question does no harm.
 package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
-    let name: String
+    private let report: NodeReport<Answer>
     private let summary: String
     /// Names and descriptions.
     private let parameters: KeyValuePairs<String, String>
@@ -114,11 +115,11 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
 
     /// - Parameter answer: runs on the lane's thread.
     init(
-        _ name: String, _ summary: String, _ parameters: KeyValuePairs<String, String> = [:],
+        _ report: NodeReport<Answer>, _ summary: String, _ parameters: KeyValuePairs<String, String> = [:],
         on lane: ReportThreads.Lane,
         answer: @escaping @Sendable (any ReportSource, _ arguments: [String: String]) throws -> Answer
     ) {
-        self.name = name
+        self.report = report
         self.summary = summary
         self.parameters = parameters
         self.lane = lane
@@ -129,11 +130,11 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     ///   - gather: runs first, in a task, and must not block.
     ///   - answer: runs on the lane's thread.
     init<Facts: Sendable>(
-        _ name: String, _ summary: String, on lane: ReportThreads.Lane,
+        _ report: NodeReport<Answer>, _ summary: String, on lane: ReportThreads.Lane,
         gather: @escaping @Sendable (any ReportSource) async -> Facts,
         answer: @escaping @Sendable (any ReportSource, Facts) throws -> Answer
     ) {
-        self.name = name
+        self.report = report
         self.summary = summary
         self.parameters = [:]
         self.lane = lane
@@ -161,11 +162,11 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
         return question
     }
 
-    var path: String { "/v1/node/\(name)" }
+    var name: String { report.name }
 
     func endpoint(of node: any NodeInterface) -> Endpoint {
         Endpoint(
-            method: .get, path: path, id: "node-\(name)", tag: "node", summary: summary,
+            method: .get, path: report.path, id: "node-\(name)", tag: "node", summary: summary,
             access: isForViewers ? .known : .operator,
             parameters: parameters.map { .query($0.key, .string(), $0.value) }
                 + [.query("host", .string(), "Query the node of this host. Default: this node.")],
@@ -235,16 +236,5 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
 extension APIError {
     static func unanswerable(_ reason: String) -> APIError {
         .init(422, "invalid", "The node can't answer that", reason)
-    }
-}
-
-extension APIClient {
-    /// Asks the connected node, or through it the node of `host`. Arguments that are `nil` are left out.
-    package func ask<Answer>(
-        _ question: NodeQuestion<Answer>, _ arguments: [String: String?] = [:], host: String? = nil
-    ) async throws -> Answer {
-        var query = arguments.compactMapValues(\.self)
-        query["host"] = host
-        return try await value("GET", question.path, query: query.map { ($0.key, $0.value) })
     }
 }

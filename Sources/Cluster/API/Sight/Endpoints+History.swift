@@ -1,25 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Endpoints
 import Fields
 import HTTP
 import Store
 import Topology
-
-/// A change in the history.
-package struct HistoryAnswer: Codable, Sendable {
-    package var revision: UInt64
-    /// RFC 3339.
-    package var time: String
-    package var who: String
-    /// The caller's address, or its user and host.
-    package var origin: String?
-    package var isAutomatic: Bool
-    /// Set while it waits for a confirmation.
-    package var confirmSeconds: UInt32?
-    /// The first of them. Keys, certificates, tokens and nodes have the action `event`.
-    package var items: [PlanAnswer.Item]
-    package var count: Int
-}
 
 /// Endpoints for the changes of the past.
 struct HistoryEndpoints {

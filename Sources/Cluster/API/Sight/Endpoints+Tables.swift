@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Endpoints
 import Fabric
 import Fields
@@ -7,45 +8,6 @@ import FlowState
 import Store
 import Topology
 import Wire
-
-/// The first rows of a table.
-package struct TableAnswer<Item: Codable & Sendable>: Codable, Sendable {
-    package var items: [Item]
-    /// Counts unlisted rows too.
-    package var count: Int
-}
-
-/// A route that a router uses.
-package struct RouteAnswer: Codable, Sendable {
-    package var router: String
-    package var to: String
-    package var from: String?
-    /// Gateways, `blackhole`, `reject` or `hosts`.
-    package var via: [String] = []
-    package var port: String?
-    /// `connected`, `static`, `outside` or `learned`.
-    package var origin: String
-    package var weight: UInt32?
-}
-
-/// A virtual address, and the members behind it.
-package struct VirtualAnswer: Codable, Sendable {
-    /// A member as the router sees it.
-    package struct Member: Codable, Sendable {
-        package var name: String
-        package var state: String
-        package var health: String
-        package var reason: String?
-        package var connections: Int
-    }
-    package var router: String
-    /// `hosts` for a published pool.
-    package var address: String
-    package var `protocol`: String
-    package var ports: [String]
-    package var pool: String
-    package var members: [Member]
-}
 
 /// Endpoints for tables that are parts of objects, or learned. Every node has them whole.
 struct TableEndpoints {

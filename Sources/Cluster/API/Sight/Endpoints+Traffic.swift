@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Endpoints
 import Fields
 import FlowTables
@@ -7,13 +8,6 @@ import HTTP
 import Store
 import Topology
 import Wire
-
-/// A list that all hosts add to.
-package struct HostsAnswer<Item: Codable & Sendable>: Codable, Sendable {
-    package var items: [Item]
-    /// Hosts that didn't answer.
-    package var silent: [String]
-}
 
 extension Questions {
     static let endConnection = NodeQuestion("endConnection", "", ["tenant": "", "connection": ""], on: .details) {

@@ -228,7 +228,8 @@ extension Replica {
         serials.withLock { $0.note(session.client, isExpired: isExpired) }
         guard let submission = submissions.removeValue(forKey: session.serial) else { return }
         // An earlier try may have taken effect.
-        submission.answer.put(.success(ChangeResult(outcome: outcome, needsNewSession: isExpired && submission.tries == 1)))
+        submission.answer.put(
+            .success(ChangeResult(outcome: outcome, needsNewSession: isExpired && submission.tries == 1)))
     }
 
     /// Fails everything that waits.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import API
+import Answers
 import ArgumentParser
 import Foundation
 import Wire

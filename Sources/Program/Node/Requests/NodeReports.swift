@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Answers
 import Encryption
 import Gateway
 import Linux

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
 import Agent
+import Answers
 import Consensus
 import Diagnosis
+import Docker
 import Endpoints
 import Fields
 import Founding

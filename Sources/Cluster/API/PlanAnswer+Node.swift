@@ -1,35 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Endpoints
 import Reachability
 import Store
 import Topology
-
-/// The changes that a manifest causes.
-package struct PlanAnswer: Codable, Sendable {
-    /// The change to one object.
-    package struct Item: Codable, Sendable {
-        /// `create`, `update` or `delete`.
-        package var action: String
-        package var kind: String
-        package var name: String
-        /// The differences as text.
-        package var changes: [String]
-    }
-    package var items: [Item]
-    /// The topology revision after the change; the current one in a dry run.
-    package var revision: UInt64
-    package var applied: Bool
-    /// The nodes' progress, if the request waited.
-    package var wait: WaitAnswer?
-    /// Describes ignored parts of the manifest.
-    package var note: String?
-    /// Only in a dry run.
-    package var impact: Impact?
-    /// The expectations that it breaks.
-    package var breaches: [Breach]?
-    /// Set if it is taken back unless confirmed.
-    package var confirmSeconds: UInt32?
-}
 
 extension PlanAnswer {
     /// Makes a change, or tries it if the call is a dry run.

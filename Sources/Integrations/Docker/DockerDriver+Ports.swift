@@ -3,6 +3,7 @@ import API
 import Endpoints
 import Fields
 import Machines
+import Runtimes
 import Store
 import Synchronization
 import Topology

@@ -1,33 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Fields
 import Topology
-
-/// Result of a simulated packet.
-package struct TraceAnswer: Codable, Sendable {
-    /// The host that ran the simulation.
-    package var host: String
-    package var revision: UInt64
-    package var steps: [[String]]
-    /// `forward`, `drop: reason`, `answered`, `wait: ...`.
-    package var verdict: String
-    package var match: [[String]]
-    /// The flow that would be installed for such packets, in words.
-    package var flow: String
-    /// Hosts that the packet is sent to.
-    package var egress: [String]
-    /// Packets that services send back, if the services forward them unchanged.
-    package var detours: [TraceDetour]
-    /// Traces of the packets in `detours`, in order.
-    package var next: [TraceAnswer] = []
-}
-
-/// A packet that returns from a service to the virtual network.
-package struct TraceDetour: Codable, Sendable {
-    /// The service's port by which the packet returns.
-    package var port: String
-    /// The packet's bytes in hexadecimal.
-    package var frame: String
-}
 
 extension TraceAnswer {
     static let schema: Schema = {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Consensus
 import Endpoints
 import FlowState
@@ -7,59 +8,6 @@ import Gossip
 import Linux
 import Store
 import Wire
-
-/// Replication status of a node's flow state.
-package struct ReplicationAnswer: Codable, Sendable {
-    /// Replication to and from another node. All counts cover the node's run time.
-    package struct Peer: Codable, Sendable {
-        package var name: String
-        /// Seconds since the last datagram from the peer. `nil`: none yet.
-        package var heardSeconds: Double?
-        /// Changes that aren't sent to the peer yet.
-        package var backlog: UInt64
-        /// Datagrams that the peer hasn't acknowledged yet.
-        package var unacknowledged: UInt64
-        /// Datagrams from the peer that are missing now.
-        package var missing: UInt64
-        /// Datagrams with changes sent to the peer.
-        package var sent: UInt64
-        /// Datagrams with changes received from the peer.
-        package var received: UInt64
-        /// Datagrams retransmitted at the peer's request.
-        package var resent: UInt64
-        /// Requests to the peer to retransmit.
-        package var asked: UInt64
-        /// Table comparisons with the peer, needed after it was unreachable or datagrams were lost for good.
-        package var compared: UInt64
-    }
-    /// Rows of one kind, which all nodes should have.
-    package struct Kind: Codable, Sendable {
-        /// Such as `connection`.
-        package var kind: String
-        /// Number of rows by the node that created them.
-        package var origins: [String: Int]
-        /// Checksums of the rows by hash bucket, in hexadecimal. Equal on nodes that have the same rows.
-        package var sums: [String]
-    }
-    /// A key that encrypts flow state between nodes.
-    package struct Secret: Codable, Sendable {
-        package var number: UInt8
-        /// `installed`, `active` or `retiring`.
-        package var state: String
-        /// SHA-256 of the key.
-        package var fingerprint: String
-        /// Whether the node has fetched the key.
-        package var isHere: Bool
-    }
-
-    package var peers: [Peer]
-    package var kinds: [Kind]
-    package var secrets: [Secret]
-    /// Names and values, in display order.
-    package var counters: [[String]]
-    /// The reason why the journal isn't written. `nil` if it is.
-    package var journalProblem: String?
-}
 
 extension ReplicationAnswer {
     init(_ node: any ReportSource) {

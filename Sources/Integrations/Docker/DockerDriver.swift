@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import API
+import Answers
+import Client
 import Endpoints
 import Fields
 import HostStack
 import Linux
 import Machines
 import Netlink
+import Runtimes
 import Store
 import Synchronization
 import Topology

@@ -127,6 +127,18 @@ package struct AuthoritiesAnswer: Codable, Sendable {
         package var expires: String
         /// PEM.
         package var certificate: String
+
+        package init(fingerprint: String, state: String, expires: String, certificate: String) {
+            self.fingerprint = fingerprint
+            self.state = state
+            self.expires = expires
+            self.certificate = certificate
+        }
+    }
+
+    package init(cluster: String, authorities: [Authority]) {
+        self.cluster = cluster
+        self.authorities = authorities
     }
 }
 
@@ -176,6 +188,20 @@ package struct ClientAnswer: Codable, Sendable {
     package var issuedBy: String?
     package var revoked: String?
     package var revokedBy: String?
+
+    package init(
+        serial: String, name: String? = nil, role: String? = nil, expires: String, issued: String? = nil,
+        issuedBy: String? = nil, revoked: String? = nil, revokedBy: String? = nil
+    ) {
+        self.serial = serial
+        self.name = name
+        self.role = role
+        self.expires = expires
+        self.issued = issued
+        self.issuedBy = issuedBy
+        self.revoked = revoked
+        self.revokedBy = revokedBy
+    }
 }
 
 /// Request to revoke a client's certificate. It has one of the two fields.
@@ -235,4 +261,18 @@ package struct KeyAnswer: Codable, Sendable {
     package var key: String?
     /// Whether a key of this name existed, whose secret is invalid now. Only in that response too.
     package var replaced: Bool?
+
+    package init(
+        name: String, role: String, created: String, createdBy: String? = nil, lastUsed: String? = nil,
+        expires: String? = nil, key: String? = nil, replaced: Bool? = nil
+    ) {
+        self.name = name
+        self.role = role
+        self.created = created
+        self.createdBy = createdBy
+        self.lastUsed = lastUsed
+        self.expires = expires
+        self.key = key
+        self.replaced = replaced
+    }
 }

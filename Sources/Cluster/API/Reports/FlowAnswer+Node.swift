@@ -1,28 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Datapath
 import Simulation
 import Wire
-
-/// An installed flow.
-package struct FlowAnswer: Codable, Sendable {
-    /// Pairs of field and value.
-    package var match: [[String]]
-    /// The ingress port, or `tunnel`.
-    package var ingress: String
-    /// Description of the flow's actions.
-    package var actions: String
-    /// The reason why packets are dropped. `nil` if they aren't.
-    package var reason: String?
-    package var packets: UInt64
-    package var bytes: UInt64
-    /// Seconds since the flow was installed.
-    package var ageSeconds: Double
-    /// Seconds since the last packet. `nil`: none yet.
-    package var idleSeconds: Double?
-    /// Whether the flow was installed in advance, for packets from tunnels.
-    package var isStanding: Bool
-}
 
 extension FlowAnswer {
     static func all(_ agent: Agent) -> [FlowAnswer] {

@@ -1,8 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Agent
-import Gateway
-import Topology
-import Wire
 
 /// Status of a routing daemon on a node's host.
 package struct UplinkAnswer: Codable, Sendable, Equatable {
@@ -30,6 +26,21 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
         package var liveness: String?
         /// The reason why the session isn't established, or why it ended last.
         package var problem: String?
+
+        package init(
+            address: String, system: UInt32, state: String, sinceMilliseconds: UInt64? = nil, received: Int,
+            accepted: Int, announced: Int, liveness: String? = nil, problem: String? = nil
+        ) {
+            self.address = address
+            self.system = system
+            self.state = state
+            self.sinceMilliseconds = sinceMilliseconds
+            self.received = received
+            self.accepted = accepted
+            self.announced = announced
+            self.liveness = liveness
+            self.problem = problem
+        }
     }
 
     /// The uplink's port, or ``evpn`` or ``underlay``.
@@ -44,29 +55,18 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
     package var withheld: String?
     package var problem: String?
     package var peers: [Peer]
-}
 
-extension UplinkAnswer {
-    @available(*, noasync)
-    package static func all(_ agent: Agent, daemons: [String: DaemonStatus]) -> [UplinkAnswer] {
-        var daemons = daemons
-        let topology = agent.topology
-        for binding in agent.bindings() where topology.ports[binding.port]?.uplink != nil {
-            guard let problem = binding.problem else { continue }
-            daemons["\(binding.port)", default: DaemonStatus(failure: problem)].problem = problem
-        }
-        return daemons.sorted { $0.key < $1.key }.map { port, daemon in
-            let peers = daemon.peers.map { peer in
-                Peer(
-                    address: peer.address, system: peer.system, state: peer.state,
-                    sinceMilliseconds: peer.since.map { UInt64(max(0, $0)) * 1000 }, received: peer.received,
-                    accepted: peer.accepted, announced: peer.announced, liveness: peer.liveness, problem: peer.problem)
-            }
-            return UplinkAnswer(
-                port: port, isRunning: daemon.isRunning, failures: daemon.failures,
-                routes: daemon.routes ?? peers.map(\.accepted).reduce(0, +),
-                announced: daemon.announced.map(\.description), withheld: daemon.withheld,
-                problem: daemon.problem, peers: peers)
-        }
+    package init(
+        port: String, isRunning: Bool, failures: Int, routes: Int, announced: [String], withheld: String? = nil,
+        problem: String? = nil, peers: [Peer]
+    ) {
+        self.port = port
+        self.isRunning = isRunning
+        self.failures = failures
+        self.routes = routes
+        self.announced = announced
+        self.withheld = withheld
+        self.problem = problem
+        self.peers = peers
     }
 }

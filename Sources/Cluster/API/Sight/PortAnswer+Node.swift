@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Fabric
 import FlowState
 import FlowTables
@@ -7,31 +8,6 @@ import Linux
 import Simulation
 import Topology
 import Wire
-
-/// All that the cluster knows of one port, besides its settings.
-package struct PortAnswer: Codable, Sendable {
-    /// Packets of one direction and fate.
-    package struct Count: Codable, Sendable {
-        /// `sent` by the port's machine, or `received` for it.
-        package var direction: String
-        /// Set for dropped packets.
-        package var reason: String?
-        package var rule: String?
-        package var amount: Amount
-    }
-
-    package var port: String
-    /// `up`, `down`, `unknown`, `unbound`, `disabled` or `linked`.
-    package var state: String
-    package var problem: String?
-    package var counts: [Count]
-    package var leases: [StateAnswer.Lease]
-    package var names: [String]
-    /// Up to a hundred, of those that rules or translations track.
-    package var connections: [StateAnswer.Connection]
-    /// Hosts whose counts are missing.
-    package var silent: [String]
-}
 
 /// One host's part of a ``PortAnswer``.
 struct PortOnHost: Codable, Sendable {
@@ -116,18 +92,17 @@ extension PortAnswer {
         leases: [StateAnswer.Lease]
     ) {
         let home = hosts.first { $0.host == port.host }?.answer
-        self.port = "\(port.path)"
-        self.silent = silent
-        self.leases = leases
-        state =
+        let state =
             switch port.attachment {
             case _ where !port.isEnabled: "disabled"
             case .none: "unbound"
             case .peer: "linked"
             case .exterior: home.map { $0.isBound ? "up" : "down" } ?? "unknown"
             }
+        self.init(
+            port: "\(port.path)", state: state, counts: [], leases: leases, names: [],
+            connections: home?.connections ?? [], silent: silent)
         problem = state == "unknown" ? "the node of its host doesn't answer" : home?.problem
-        connections = home?.connections ?? []
         counts = Dictionary(hosts.flatMap(\.answer.counts).map { ([$0.direction, $0.reason, $0.rule], $0) }) { a, b in
             Count(direction: a.direction, reason: a.reason, rule: a.rule, amount: a.amount + b.amount)
         }.values.sorted {

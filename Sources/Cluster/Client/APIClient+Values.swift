@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Endpoints
+import Answers
 import Fields
 import FoundationEssentials
 import Topology
@@ -84,5 +84,16 @@ extension ChangeAnswer {
         wait?.applied = applied
         wait?.lagging = nodes("lagging") ?? []
         wait?.unreachable = nodes("unreachable") ?? []
+    }
+}
+
+extension APIClient {
+    /// Asks the connected node, or through it the node of `host`. Arguments that are `nil` are left out.
+    package func ask<Answer>(
+        _ question: NodeReport<Answer>, _ arguments: [String: String?] = [:], host: String? = nil
+    ) async throws -> Answer {
+        var query = arguments.compactMapValues(\.self)
+        query["host"] = host
+        return try await value("GET", question.path, query: query.map { ($0.key, $0.value) })
     }
 }

@@ -1,44 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Encryption
 import Gossip
 import Linux
 import Topology
 import Wire
-
-/// Status of a tunnel to another host.
-package struct TunnelAnswer: Codable, Sendable {
-    /// The remote host.
-    package var host: String
-    /// `gre` or `vxlan`.
-    package var encapsulation: String
-    /// This host's address.
-    package var local: String
-    package var remote: String
-    /// `up`, `down`, or `unknown` before the first result.
-    package var state: String
-    /// Seconds since the last state change.
-    package var seconds: Double
-    /// Time of the last state change by the node's clock, in milliseconds since the Unix epoch.
-    package var sinceMilliseconds: UInt64
-    /// Number of times that the tunnel went down.
-    package var failures: UInt64
-    /// Seconds without a probe after which the tunnel counts as down. 0: the remote host never answered.
-    package var detectionSeconds: Double
-    /// Number of probes.
-    package var sent: UInt64
-    /// Number of probes.
-    package var received: UInt64
-    /// Whether it neither sends nor accepts clear packets. Nodes before 0.4.0 have no such field.
-    package var encrypted: Bool?
-    /// `on` or `off`, while its zone is being switched to that.
-    package var switching: String?
-    /// Ages of the keys in use; `nil` without one.
-    package var sendingKeySeconds: Double?
-    package var receivingKeySeconds: Double?
-    /// Sending keys that the node has got since its start.
-    package var keyChanges: UInt64?
-}
 
 extension TunnelAnswer {
     package static func all(_ node: any ReportSource) -> [TunnelAnswer] {

@@ -1,9 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Linux
 import Wire
-
-/// Seconds since the Unix epoch, for endpoints. They cannot import `Linux`: its `Reply` would clash with that of `HTTP`.
-func wallClock() -> Int64 { wallSeconds() }
 
 /// Decodes hexadecimal digits. `nil` if the text isn't valid.
 package func bytes(hexadecimal text: some StringProtocol) -> [UInt8]? { String(text).hexadecimalBytes }

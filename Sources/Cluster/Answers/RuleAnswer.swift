@@ -1,7 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Agent
-import Fabric
-import Simulation
 import Wire
 
 /// Match count of a rule on a host.
@@ -12,15 +9,13 @@ package struct RuleAnswer: Codable, Sendable {
     package var text: String
     package var packets: UInt64
     package var bytes: UInt64
-}
 
-extension RuleAnswer {
-    static func all(_ agent: Agent, matching text: String?) -> [RuleAnswer] {
-        agent.rules().compactMap { name, amount in
-            if let text, !"\(name.list) \(name.rule) \(name.text)".contains(text) { return nil }
-            return RuleAnswer(
-                list: name.list, rule: name.rule, text: name.text, packets: amount.packets, bytes: amount.bytes)
-        }.sorted { ($0.list, $0.rule) < ($1.list, $1.rule) }
+    package init(list: String, rule: String, text: String, packets: UInt64, bytes: UInt64) {
+        self.list = list
+        self.rule = rule
+        self.text = text
+        self.packets = packets
+        self.bytes = bytes
     }
 }
 

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Status of a node.
+package struct StatusAnswer: Codable, Sendable {
+    package var host: String
+    /// Topology revision that the node forwards by.
+    package var revision: UInt64
+    /// Seconds without a leader: the topology may be stale. `nil` if there is a leader.
+    package var staleSeconds: Double?
+    /// `kernel` or `userspace`.
+    package var datapath: String
+    /// Process id in the node's own PID namespace.
+    package var processID: Int32
+    package var uptimeSeconds: Double
+    package var ports: [Binding]
+    /// Interfaces that were bound to a port, and stay closed to the host. Nodes before 0.4.0 have no such list.
+    package var closed: [ClosedInterface]?
+    /// Current problems, for display.
+    package var problems: [String]
+    /// Those of the problems that are alarms, for programs. Nodes before 0.4.0 have no such list.
+    package var alarms: [RaisedAlarm]?
+    /// Risks that an operator may have chosen. They are no problems.
+    package var warnings: [String]?
+
+    /// An ``Alarm``. Its kind is text, because newer nodes may have more kinds.
+    package struct RaisedAlarm: Codable, Sendable {
+        package var kind: String
+        package var subject: String
+        package var cause: String
+        package var remedy: String
+
+        package init(kind: String, subject: String, cause: String, remedy: String) {
+            self.kind = kind
+            self.subject = subject
+            self.cause = cause
+            self.remedy = remedy
+        }
+    }
+
+    /// An interface that is closed to its host.
+    package struct ClosedInterface: Codable, Sendable {
+        package var interface: String
+        /// The port that had it last, if that is known.
+        package var port: String?
+
+        package init(interface: String, port: String? = nil) {
+            self.interface = interface
+            self.port = port
+        }
+    }
+
+    /// A virtual port that belongs on this host.
+    package struct Binding: Codable, Sendable {
+        package var port: String
+        package var interface: String
+        package var isBound: Bool
+        package var problem: String?
+        /// The reason why frames of the port's machine are dropped, if they are.
+        package var warning: String?
+        /// `disabled` or `link down`; `nil` if the port can carry packets.
+        package var state: String?
+
+        package init(
+            port: String, interface: String, isBound: Bool, problem: String? = nil, warning: String? = nil,
+            state: String? = nil
+        ) {
+            self.port = port
+            self.interface = interface
+            self.isBound = isBound
+            self.problem = problem
+            self.warning = warning
+            self.state = state
+        }
+    }
+
+    package init(
+        host: String, revision: UInt64, staleSeconds: Double? = nil, datapath: String, processID: Int32,
+        uptimeSeconds: Double, ports: [Binding], closed: [ClosedInterface]? = nil, problems: [String],
+        alarms: [RaisedAlarm]? = nil, warnings: [String]? = nil
+    ) {
+        self.host = host
+        self.revision = revision
+        self.staleSeconds = staleSeconds
+        self.datapath = datapath
+        self.processID = processID
+        self.uptimeSeconds = uptimeSeconds
+        self.ports = ports
+        self.closed = closed
+        self.problems = problems
+        self.alarms = alarms
+        self.warnings = warnings
+    }
+}

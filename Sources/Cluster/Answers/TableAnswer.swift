@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// The first rows of a table.
+package struct TableAnswer<Item: Codable & Sendable>: Codable, Sendable {
+    package var items: [Item]
+    /// Counts unlisted rows too.
+    package var count: Int
+
+    package init(items: [Item], count: Int) {
+        self.items = items
+        self.count = count
+    }
+}
+
+/// A route that a router uses.
+package struct RouteAnswer: Codable, Sendable {
+    package var router: String
+    package var to: String
+    package var from: String?
+    /// Gateways, `blackhole`, `reject` or `hosts`.
+    package var via: [String]
+    package var port: String?
+    /// `connected`, `static`, `outside` or `learned`.
+    package var origin: String
+    package var weight: UInt32?
+
+    package init(
+        router: String, to: String, from: String? = nil, via: [String] = [], port: String? = nil, origin: String,
+        weight: UInt32? = nil
+    ) {
+        self.router = router
+        self.to = to
+        self.from = from
+        self.via = via
+        self.port = port
+        self.origin = origin
+        self.weight = weight
+    }
+}
+
+/// A virtual address, and the members behind it.
+package struct VirtualAnswer: Codable, Sendable {
+    /// A member as the router sees it.
+    package struct Member: Codable, Sendable {
+        package var name: String
+        package var state: String
+        package var health: String
+        package var reason: String?
+        package var connections: Int
+
+        package init(name: String, state: String, health: String, reason: String? = nil, connections: Int) {
+            self.name = name
+            self.state = state
+            self.health = health
+            self.reason = reason
+            self.connections = connections
+        }
+    }
+    package var router: String
+    /// `hosts` for a published pool.
+    package var address: String
+    package var `protocol`: String
+    package var ports: [String]
+    package var pool: String
+    package var members: [Member]
+
+    package init(router: String, address: String, protocol: String, ports: [String], pool: String, members: [Member]) {
+        self.router = router
+        self.address = address
+        self.protocol = `protocol`
+        self.ports = ports
+        self.pool = pool
+        self.members = members
+    }
+}
