@@ -11,8 +11,7 @@ package struct Call: Sendable {
     package var path: PathParameters
     /// Query parameters. The first of duplicate names wins.
     package var query: [String: String]
-    /// `If-Match`, without quotes.
-    package var ifMatch: String?
+    package var conditions = RequestConditions()
     /// `Last-Event-ID`: the id of the last server-sent event that the client got before it lost its connection.
     var lastEventID: String?
     package var body: ByteBuffer

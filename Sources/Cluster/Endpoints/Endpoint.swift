@@ -104,6 +104,9 @@ extension Endpoint.Parameter {
         name: "Last-Event-ID", place: .header, schema: .integer(0...Int.max),
         text: "The id of the last event that the client got: resume after it. Overrides `revision`.")
     package static let ifMatch = Self(
-        name: "If-Match", place: .header, schema: .string(pattern: "^(\"[0-9]{1,18}\"|[0-9]{1,18})$"),
-        text: "The revision that the object must have; 0: it must not exist.")
+        name: "If-Match", place: .header, schema: .string(pattern: "^(\"[0-9]{1,18}\"|[0-9]{1,18}|[*])$"),
+        text: "The revision that the object must have; 0: it must not exist; `*`: it must exist.")
+    package static let ifNoneMatch = Self(
+        name: "If-None-Match", place: .header, schema: .string(),
+        text: "Revisions that the object must not have; `*`: it must not exist.")
 }

@@ -25,7 +25,7 @@ extension ObjectEndpoints {
                 return try await put(key, call, [.revision(key, 0)]) { try call.object(key, from: call.json, &$0) }
             }
             // Walks the bridge's ports, so it must not run on the event loop.
-            return try await Task { try await put(key, call, []) { try Self.portWithAddresses(key, call, &$0) } }.value
+            return try await Task { try await put(key, call) { try Self.portWithAddresses(key, call, &$0) } }.value
         }
     }
 
@@ -43,7 +43,7 @@ extension ObjectEndpoints {
     }
 
     func replace(_ kind: ObjectKind) -> Endpoint {
-        var parameters = kind.parameters + [.ifMatch, .force, .wait, .waitSeconds]
+        var parameters = kind.parameters + [.ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds]
         if kind.naming == .ofDevice {
             parameters.append(
                 .query("moves", .boolean, "The machine moves to the other interface: its learned MAC stays known."))
@@ -58,7 +58,7 @@ extension ObjectEndpoints {
             ], problems: [404, 409, 412, 422, 503], effort: .brief
         ) { call in
             let key = try kind.key(call)
-            return try await put(key, call, Self.conditions(key, call)) { try call.object(key, from: call.json, &$0) }
+            return try await put(key, call) { try call.object(key, from: call.json, &$0) }
         }
     }
 
@@ -71,13 +71,12 @@ extension ObjectEndpoints {
             answers: [.init(status: 200, text: "Saved.", schema: schema)], problems: [404, 409, 412, 422, 503]
         ) { call in
             let key = try kind.key(call)
-            let conditions = try Self.conditions(key, call)
             try call.mayWrite(key.tenant)
             // A misspelled key with `null` would vanish in the merge.
             _ = try call.reading {
                 $0.members(call.json, key.label, known: kind.type.keys.properties.map(\.name) + kind.ignoredKeys)
             }
-            return try await put(key, call, conditions, status: 200) { draft in
+            return try await put(key, call, status: 200) { draft in
                 let whole = try Self.find(key, draft.topology).value(patchedBy: call.json)
                 if let problem = schema.problem(whole) {
                     throw APIError.invalid(key.label, problem, "correct the patch")
@@ -91,7 +90,7 @@ extension ObjectEndpoints {
     ///
     /// - Parameter status: by default 201 for a new object, otherwise 200.
     private func put(
-        _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition], status: Int? = nil,
+        _ key: ObjectKey, _ call: Call, _ conditions: [Transaction.Precondition] = [], status: Int? = nil,
         _ read: (inout Draft) throws -> TopologyObject
     ) async throws -> Reply {
         if let name = call.json["name"]?.text, name != key.name {
@@ -103,6 +102,7 @@ extension ObjectEndpoints {
                 let object = try read(&draft)
                 place = object.as(Port.self)?.binding
                 draft.conditions = conditions
+                try call.conditions.impose(on: key, &draft)
                 draft.put(object)
                 return (object: object, status: status ?? (draft.old(key) == nil ? 201 : 200))
             }
@@ -126,31 +126,22 @@ extension ObjectEndpoints {
             "an interface belongs to one port: selvage unbind \(holder.path) frees it")
     }
 
-    private static func conditions(_ key: ObjectKey, _ call: Call) throws(APIError) -> [Transaction.Precondition] {
-        guard let text = call.ifMatch else { return [] }
-        guard let revision = UInt64(text) else {
-            throw APIError.badRequest("If-Match is \"\(text)\": use the revision that was read")
-        }
-        return [.revision(key, revision)]
-    }
-
     func delete(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
             method: .delete, path: kind.path, id: "delete-\(kind.name)", tag: kind.plural,
             summary: "Take a \(kind.name) away.", access: .known,
             parameters: kind.parameters + [
                 .query("cascade", .boolean, "Also delete dependent objects: ports, and the other ends of links."),
-                .ifMatch, .force, .wait, .waitSeconds,
+                .ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds,
             ], answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)],
             problems: [404, 409, 412, 422, 503]
         ) { [node] call in
             let key = try kind.key(call)
             try call.mayWrite(key.tenant)
             let cascade = try call.flag("cascade")
-            let conditions = try Self.conditions(key, call)
             do {
                 let written = try await node.write(for: call) { draft in
-                    draft.conditions = conditions
+                    try call.conditions.impose(on: key, &draft)
                     draft.delete(key, cascade: cascade, for: call.caller)
                     return cascade ? draft.topology.cascade(of: key) : nil
                 }
@@ -194,10 +185,10 @@ extension ObjectEndpoints {
 }
 
 extension APIError {
-    /// Only `If-Match` counts as a precondition; an object that already exists is a conflict.
+    /// Only header fields count as preconditions; an object that already exists is a conflict.
     fileprivate func failing(_ call: Call) -> APIError {
         var error = self
-        if type == "conflict", call.ifMatch != nil { error.status = 412 }
+        if type == "conflict", !call.conditions.isEmpty { error.status = 412 }
         return error
     }
 }

@@ -103,15 +103,22 @@ package struct ObjectEndpoints {
     private func read(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
             method: .get, path: kind.path, id: "get-\(kind.name)", tag: kind.plural,
-            summary: "One \(kind.name).", access: .known, parameters: kind.parameters + kind.readParameters,
-            answers: [.init(status: 200, text: "The \(kind.name).", schema: Schemas.object(kind))],
+            summary: "One \(kind.name).", access: .known,
+            parameters: kind.parameters + kind.readParameters + [.ifNoneMatch],
+            answers: [
+                .init(status: 200, text: "The \(kind.name).", schema: Schemas.object(kind)),
+                .init(status: 304, text: "It has a revision of `If-None-Match`."),
+            ],
             problems: [404, 503]
         ) { [node] call in
             let key = try kind.key(call)
             try call.mayRead(key.tenant)
             let state = try await node.state(for: call)
             if state.version(of: key) == nil, try !call.flag("all") { throw APIError.notFound("\(key)") }
-            return Self.reply(try Self.find(key, state.topology), state, 200, caller: call.caller)
+            let reply = Self.reply(try Self.find(key, state.topology), state, 200, caller: call.caller)
+            let revision = state.version(of: key)?.modified ?? 0
+            return call.conditions.excludes(revision)
+                ? Reply(status: 304, type: "", headers: reply.headers, body: .none) : reply
         }
     }
 

@@ -104,10 +104,9 @@ package final class APIResponder: Responder {
                     403, "forbidden", "Permission denied", "\(caller.name) is \(role); this is for operators")
             }
         }
-        let ifMatch = head.headers.first(name: "if-match").map { $0.trimmingPrefix("\"") }
         var call = Call(
             caller: caller, path: names, query: target.query,
-            ifMatch: ifMatch.map { $0.hasSuffix("\"") ? String($0.dropLast()) : String($0) },
+            conditions: RequestConditions(head.headers),
             lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
         call.isStillKnown = { [identify, role = caller.role] in (try? identify(credential))?.role == role }
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
@@ -254,11 +253,5 @@ extension Endpoint {
                 known.isEmpty ? "this path takes none" : "use \(known.joined(separator: ", "))"
             }
         return "\(unknown) isn't a parameter of \(method.rawValue) \(path): \(remedy)"
-    }
-}
-
-extension StringProtocol {
-    fileprivate func trimmingPrefix(_ prefix: String) -> Substring {
-        hasPrefix(prefix) ? Substring(dropFirst(prefix.count)) : Substring(self)
     }
 }

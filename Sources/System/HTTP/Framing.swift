@@ -16,6 +16,8 @@ struct Framing {
 
     init(_ head: HTTPRequestHead) {
         (isHTTP10, isHEAD, isKeepAlive) = (head.version == .http1_0, head.method == .HEAD, head.isKeepAlive)
+        // No other protocol is spoken, but SwiftNIO's decoder reads nothing behind such a request.
+        if head.method == .CONNECT || head.headers.contains(name: "upgrade") { isKeepAlive = false }
         announcedLength = head.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
         isAwaited = !isHTTP10 && head.headers.first(name: "expect")?.lowercased() == "100-continue"
     }

@@ -38,7 +38,7 @@ struct ResponseHead {
         put("\r\nCache-Control: no-store")
         switch reply.body {
         // RFC 9110 section 8.6.
-        case .none: if reply.status != 204 { put("\r\nContent-Length: 0") }
+        case .none: if reply.status != 204, reply.status != 304 { put("\r\nContent-Length: 0") }
         case .bytes(let bytes):
             put("\r\nContent-Length: ")
             out.append(decimal: bytes.readableBytes)
