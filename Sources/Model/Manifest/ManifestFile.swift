@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Glibc
 import Topology
 
@@ -52,6 +53,12 @@ package enum ManifestFile {
 extension ManifestReader {
     package static func read(path: String) throws(ManifestError) -> Manifest {
         try read(try ManifestFile.text(at: path), file: path)
+    }
+
+    /// Whether a text is meant as an underlay file rather than as a manifest, whatever its mistakes.
+    package static func isUnderlay(_ text: String) -> Bool {
+        guard let root = try? YAMLReader.parse(text, file: "") else { return false }
+        return root["tenants"] == nil && ["loopback", "bgp", "peers"].contains { root[$0] != nil }
     }
 
     /// Reads a host's underlay file.

@@ -9,7 +9,7 @@ import Topology
 /// `selvage check`.
 struct CheckCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "check", abstract: "Check manifests without a cluster.",
+        commandName: "check", abstract: "Check manifests and underlay files without a cluster.",
         discussion:
             "Hosts and other tenants' objects are assumed to exist; selvage diff checks these too. Exit status 1 for mistakes."
     )
@@ -26,17 +26,25 @@ struct CheckCommand: ReportingCommand {
         var errors: [ManifestError] = []
         for file in files {
             do throws(ManifestError) {
-                var manifest = try ManifestReader.read(
-                    try ManifestFile.text(at: file), file: file, assumesCluster: true)
-                // Only the cluster knows its tunnels.
-                manifest.topology.zones = [:]
-                for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
-                try Self.testExpectations(of: manifest)
+                try Self.check(try ManifestFile.text(at: file), file)
                 if output.isTable { print("\(file): no mistakes") }
             } catch { errors.append(error) }
         }
         try output.show(errors) { for error in errors { note("\(error)") } }
         if !errors.isEmpty { throw ExitCode(ExitStatus.failed) }
+    }
+
+    private static func check(_ text: String, _ file: String) throws(ManifestError) {
+        var manifest: Manifest
+        do { manifest = try ManifestReader.read(text, file: file, assumesCluster: true) } catch {
+            guard ManifestReader.isUnderlay(text) else { throw error }
+            _ = try ManifestReader.readUnderlay(text, file: file)
+            return
+        }
+        // Only the cluster knows its tunnels.
+        manifest.topology.zones = [:]
+        for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
+        try testExpectations(of: manifest)
     }
 
     private static func testExpectations(of manifest: Manifest) throws(ManifestError) {
