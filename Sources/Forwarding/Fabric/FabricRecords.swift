@@ -179,8 +179,10 @@ package struct HostRecord: Sendable {
 package struct Neighbor: Sendable {
     /// The bridge port that leads to it.
     package var port: Int32
-    /// `nil`: its machine hasn't sent a frame yet.
+    /// `nil`: its machine hasn't sent a frame yet, or the address is shared.
     package var mac: MACAddress?
     /// The port that has the address, or a router's port that answers for it.
     package var owner: Int32
+    /// Whether the port only reserves the address: it is unbound, and machines of its bridge may use the address, as with VRRP.
+    package var isShared = false
 }

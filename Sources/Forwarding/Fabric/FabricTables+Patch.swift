@@ -158,6 +158,7 @@ extension FabricTables {
         linksOfBridge[index] = nil
         removeResponders(index)
         sharedBridges[index] = nil
+        allowedOnBridge[index] = nil
         portsOfBridge[Int(index)] = []
         indexOfBridge[path] = nil
         names.remove(path, index)

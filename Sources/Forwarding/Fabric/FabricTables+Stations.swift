@@ -81,7 +81,15 @@ extension FabricTables {
         }
         guard let found else { return nil }
         let owner = ports[Int(found.owner)]
+        if owner.attachment == .none, Self.contains(allowedOnBridge[owner.device] ?? [], address) {
+            return Neighbor(port: found.port, mac: nil, owner: found.owner, isShared: true)
+        }
         return Neighbor(port: found.port, mac: owner.macSource == .awaited ? nil : owner.mac, owner: found.owner)
+    }
+
+    @inline(never)
+    private static func contains(_ networks: [Prefix], _ address: IPAddress) -> Bool {
+        networks.contains { $0.contains(address) }
     }
 
     /// Whether a bound port of the bridge itself has the address and is in a security group, in any VLAN. A port

@@ -32,6 +32,8 @@ package struct FabricTables: Sendable {
     var standIns: [UInt64: [Int32: Int32]] = [:]
     /// Addresses that machines may send from besides their own, a run for each port.
     package var allowed: [AllowedAddress] = []
+    /// The networks of ``allowed`` on each bridge that has some, without those of length 0.
+    var allowedOnBridge: [Int32: [Prefix]] = [:]
     package var policy = PolicyTables()
     /// Locations of declared MACs.
     var stations = ProbingTable<StationSlot>()
@@ -325,6 +327,7 @@ package struct FabricTables: Sendable {
         var remote: [FloodHost] = []
         var links: [Int32] = []
         var routerPorts: [Int32] = []
+        var allowedHere: Set<Prefix> = []
         var hasMetadata = !bridge.metadata.isEmpty
         for number in portsOfBridge[Int(index)] {
             let port = ports[Int(number)]
@@ -333,6 +336,10 @@ package struct FabricTables: Sendable {
             if port.attachment == .peer, ports[Int(port.peer)].isRouter { routerPorts.append(port.peer) }
             if port.receivedChain >= 0 { record.hasGuardedPorts = true }
             if port.hasMetadata { hasMetadata = true }
+            for entry in allowed[Int(port.allowedStart)..<Int(port.allowedStart + port.allowedCount)]
+            where entry.prefix.length > 0 {
+                allowedHere.insert(entry.prefix)
+            }
             guard port.isEnabled else { continue }
             switch port.attachment {
             case .local, .peer: near.append(number)
@@ -347,6 +354,9 @@ package struct FabricTables: Sendable {
                 }
             case .remote, .none: break
             }
+        }
+        if !allowedHere.isEmpty || allowedOnBridge[index] != nil {
+            allowedOnBridge[index] = allowedHere.isEmpty ? nil : Array(allowedHere)
         }
         segments.update(portsOfBridge[Int(index)])
         fillSharing(index, bridge, routerPorts: routerPorts)

@@ -21,7 +21,7 @@ extension Simulator {
             return vlan == 0 && answerForServer(target, index, device)
         }
         // The owner probes its own address, or the owner is on the sender's side of the bridge.
-        if found.mac == key.arpSource || found.port == index { return false }
+        if found.mac == key.arpSource || found.port == index || found.isShared { return false }
         guard let mac = found.mac else { return ask(found, index, vlan, device, bridge, packet) }
         if tellsNewMAC(index), !portRecords[Int(found.owner)].isRouter { return false }
         if portRecords[Int(found.owner)].isRouter {
@@ -97,7 +97,7 @@ extension Simulator {
                     isRouter: false), from: index)
             return true
         }
-        if found.mac == key.etherSource || found.port == index { return false }
+        if found.mac == key.etherSource || found.port == index || found.isShared { return false }
         guard let mac = found.mac else { return ask(found, index, vlan, device, bridge, packet) }
         if tellsNewMAC(index), !portRecords[Int(found.owner)].isRouter { return false }
         let isRouter = portRecords[Int(found.owner)].isRouter

@@ -154,7 +154,7 @@ extension Simulator {
         -> Int32
     {
         var mac: MACAddress?
-        if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address) {
+        if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
             guard let known = declared.mac else { return declared.port }
             mac = known
         } else if case .at(let learned) = state.neighbor(address, port: own.tag) {

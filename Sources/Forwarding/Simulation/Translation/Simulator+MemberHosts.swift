@@ -51,8 +51,10 @@ extension Simulator {
         guard own.attachment == .peer else { return index }
         let near = portRecords[Int(own.peer)]
         if near.isRouter { return own.peer }
-        return fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address)?.owner
-            ?? whereabouts(address, own, near)
+        if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
+            return declared.owner
+        }
+        return whereabouts(address, own, near)
     }
 }
 
