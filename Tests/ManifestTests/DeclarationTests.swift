@@ -14,7 +14,7 @@ import Wire
     private var objects: [TopologyObject] { topology.keys.sorted().compactMap { topology[$0] } }
 
     /// Only the API has these.
-    private static let bindingKeys = ["next", "keep", "published", "container"]
+    private static let bindingKeys = ["next", "keep", "published", "container", "novaMetadata"]
 
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/StoreTests/Fixtures/objects.yaml").topology
@@ -32,7 +32,9 @@ import Wire
         ]
         let key = try #require(ObjectKey(Port.kind, "plain/quiet/b"))
         topology[key] = TopologyObject(key, from: container, Reading(.api), in: topology)
-        let resource = try NeutronResource(name: "state", ["serial": .integer(1)])
+        var resource = try NeutronResource(name: "state", ["serial": .integer(1)])
+        resource.password = "s3cret"
+        topology.bridges[key.path]?.relaysMetadata = true
         topology[resource.key] = TopologyObject(resource)
         self.topology = topology
     }

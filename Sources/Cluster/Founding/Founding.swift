@@ -41,7 +41,9 @@ package enum Founding {
     }
 
     /// Names in a node's certificate.
-    package static func names(_ identity: PeerIdentity, _ name: String, _ addresses: [String]) -> CertificateNames {
+    package static func names(_ identity: PeerIdentity, _ name: String, _ addresses: [String], host: Host? = nil)
+        -> CertificateNames
+    {
         var names = CertificateNames(commonName: name)
         names.uris = [identity.uri]
         names.dns = [name, "localhost"]
@@ -54,6 +56,7 @@ package enum Founding {
                 names.dns.append(host)
             }
         }
+        for name in host?.dnsNames ?? [] where !names.dns.contains(name) { names.dns.append(name) }
         return names
     }
 

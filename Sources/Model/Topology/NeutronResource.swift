@@ -8,6 +8,8 @@ package struct NeutronResource: OperatorObject {
     /// Stored as text, because clients nest some attributes more deeply than stored values may be.
     private var json = "{}"
     package private(set) var attributes: Value = [:]
+    /// Only the driver's settings have one: the secret that Nova's metadata service shares.
+    package var password: String?
 
     /// The tenant of all projects. Ports on shared networks need their project's security groups in the bridge's tenant.
     package static let tenant = "openstack.neutron"
@@ -20,7 +22,9 @@ package struct NeutronResource: OperatorObject {
             "attributes", Form<String>.checked("JSON") { (try? Value(json: Array($0.utf8))) != nil },
             "The resource as JSON",
             get: \.json, set: { ($0.json, $0.attributes) = ($1, (try? Value(json: Array($1.utf8))) ?? [:]) }
-        ).only(in: .api)
+        ).only(in: .api),
+        Field("password", \.password, .optional(.string), "The secret of Nova's metadata service").only(in: .api)
+            .secret("hidden").since(9),
     ]
 
     package init(name: String) { self.name = name }

@@ -9,6 +9,7 @@ import Linux
 import Store
 import Synchronization
 import TLS
+import Topology
 
 /// The node's certificate, the trusted authorities and, on voters, the authorities' keys. Certificates renew
 /// automatically, see ``CertificateRenewal``. The node starts whatever the dates of its certificate are.
@@ -92,7 +93,7 @@ final class Certificates: Sendable {
     /// The facts that decide on a renewal.
     ///
     /// - Parameter own: the cluster's record of this node.
-    func facts(_ own: NodeRecord, active: AuthorityRecord) throws -> CertificateRenewal.Facts {
+    func facts(_ own: NodeRecord, host: Host?, active: AuthorityRecord) throws -> CertificateRenewal.Facts {
         let certificate = current.withLock { $0.certificate }
         var facts = CertificateRenewal.Facts(
             certificate: record, authority: active.fingerprint, authorityEnd: try end(of: active))
@@ -101,7 +102,7 @@ final class Certificates: Sendable {
         let addresses = [identity.peerAddress, identity.apiAddress]
         facts.lacksAddress =
             addresses == [own.peerAddress, own.apiAddress]
-            && !certificate.covers(Founding.names(identity.peer, own.name, addresses))
+            && !certificate.covers(Founding.names(identity.peer, own.name, addresses, host: host))
         return facts
     }
 
@@ -190,7 +191,8 @@ final class Certificates: Sendable {
         return try authority.sign(
             request,
             names: Founding.names(
-                PeerIdentity(cluster: cluster.id, node: node.id), node.name, [node.peerAddress, node.apiAddress]),
+                PeerIdentity(cluster: cluster.id, node: node.id), node.name, [node.peerAddress, node.apiAddress],
+                host: state.topology.hosts[node.name]),
             from: Founding.notBefore, until: CertificateRenewal.end(after: facts, lifetime: lifetime, now: now))
     }
 

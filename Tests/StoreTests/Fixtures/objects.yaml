@@ -10,7 +10,7 @@ hosts:
   h1: { address: 192.0.2.11 }
   h2: { zones: { default: 192.0.2.12, fast: 198.51.100.12 }, rate: 10G }
   h3: { zones: { fast: 198.51.100.13 } }
-  h4: { address: 192.0.2.14, rate: 2500M }
+  h4: { address: 192.0.2.14, rate: 2500M, dnsNames: [h4.example.org] }
 
 tenants:
   # Defaults only: each kind in its oldest format.

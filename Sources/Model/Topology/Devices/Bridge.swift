@@ -27,6 +27,8 @@ package struct Bridge: Sendable, Equatable {
     package var assignable: [DHCPRange] = []
     /// Defaults for its machines, see ``Topology/metadata(of:)``.
     package var metadata = Metadata()
+    /// Whether Nova answers its machines' requests for metadata. Only bridges of OpenStack have that.
+    package var relaysMetadata = false
 
     package init(path: DevicePath) { self.path = path }
 }
@@ -55,6 +57,8 @@ extension Bridge: TenantObject {
         Field("sshKeys", \.metadata.sshKeys, Metadata.keys, "Public keys for cloud-init of all its machines").since(6),
         Field("userData", \.metadata.userData, .optional(Metadata.text), "Default for `userData` of its ports")
             .secret(Metadata.hidden).planned(\.metadata.planned).since(6),
+        Field("novaMetadata", \.relaysMetadata, .flag, "Nova answers requests for metadata. Neutron's driver sets it")
+            .only(in: .api).changed(by: .operators).since(9),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]

@@ -10,6 +10,8 @@ package struct Host: Sendable, Equatable {
     /// The underlay interface's rate in kbit/s, needed for ``PortQuality/guarantee``. The host shapes to this rate so
     /// that packets queue locally. `nil`: unlimited.
     package var rate: UInt32?
+    /// Further DNS names in the certificate of its node.
+    package var dnsNames: [String] = []
 
     package init(name: String) { self.name = name }
 }
@@ -24,6 +26,11 @@ extension Host: OperatorObject {
         Field("address", \.tunnelAddresses["default"], .optional(address), "Tunnel address in the zone `default`")
             .only(in: .manifest).written { host, _ in host.hasOnlyDefaultZone }.unplanned(),
         Field("rate", \.rate, .optional(.rate), "Speed of its interface to other hosts; guarantees need it"),
+        Field(
+            "dnsNames", \.dnsNames,
+            Form<[String]>.list(.domain).refusing("has more than 8 names", "name fewer") { $0.items.count > 8 },
+            "Further names in the certificate of its API; 8 at most"
+        ).since(9),
     ]
 
     private static let address = Form<IPAddress>.described("an IP address") { IPAddress($0) }

@@ -7,6 +7,7 @@ import Founding
 import Store
 import Synchronization
 import TLS
+import Topology
 
 /// The jobs of ``Housekeeping`` that concern certificates and authorities. They run at the same time.
 final class CertificateJobs: Sendable {
@@ -86,7 +87,7 @@ final class CertificateJobs: Sendable {
         guard context.clocks.isSettled, let record = state.nodes[replica.id], let active = state.activeAuthority,
             certificates.trusts(active.fingerprint)
         else { return }
-        let facts = try certificates.facts(record, active: active)
+        let facts = try certificates.facts(record, host: state.topology.hosts[record.name], active: active)
         let now = Moment(time: replica.timeOfDay.now)
         guard case .renew(let reason) = renewal.withLock({ $0.next(facts, now: now) }) else { return }
         let isInstalled = try await certificates.renew { try await sign($0, record, state) }

@@ -11,7 +11,7 @@ package struct CertificateRenewal: Sendable {
         package var certificate: CertificateRecord
         /// Beginning of the certificate, in seconds since the Unix epoch.
         package var notBefore: Int64 = 0
-        /// Whether the certificate lacks an address that the node and the cluster's record of it have.
+        /// Whether the certificate lacks an address or a name that the node and the cluster's record of it have.
         package var lacksAddress = false
         /// Fingerprint of the authority that signs.
         package var authority: String
@@ -28,7 +28,7 @@ package struct CertificateRenewal: Sendable {
     /// The reason to renew, as the log names it.
     package enum Reason: String, Sendable {
         case authority = "another authority signs"
-        case address = "the node has other addresses"
+        case address = "the node has other addresses or names"
         case ending = "the old one was due"
         /// Older versions date certificates by the signer's clock.
         case early = "the old one began in the future"
