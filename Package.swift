@@ -149,8 +149,7 @@ let clusterLayer: [Target] = [
         [
             "Agent", "Answers", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric",
             "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Machines", "Manifest",
-            "Netlink", "Neutron", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
-            nioPosix,
+            "Netlink", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
         ], small),
 ]
 
@@ -162,10 +161,16 @@ let integrationsLayer: [Target] = [
     target(
         "Integrations/Docker",
         [
-            "API", "Answers", "Client", "Endpoints", "Fields", "HostStack", "Linux", "Machines", "Netlink", "Runtimes",
-            "Store", "Topology", "Wire",
+            "API", "Answers", "Client", "Endpoints", "Fields", "HTTP", "HostStack", "Linux", "Machines", "Netlink",
+            "Runtimes", "Store", "Topology", "Wire", nioHTTP,
         ], small),
     target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
+    target(
+        "Integrations/OpenStack",
+        [
+            "Agent", "Answers", "Client", "Endpoints", "Fields", "HTTP", "Linux", "Neutron", "Simulation", "Store",
+            "TLS", "Topology", "Wire", nioCore, nioHTTP,
+        ], small),
 ]
 
 /// A node, a lab, and the commands.
@@ -175,8 +180,8 @@ let programLayer: [Target] = [
         [
             "API", "Agent", "Answers", "CLinux", "Consensus", "Datapath", "Diagnosis", "Docker", "Doctor", "Encryption",
             "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway", "Gossip", "Health",
-            "HostSide", "HostStack", "Linux", "Machines", "Names", "Netlink", "Reachability", "Runtimes", "SQLite",
-            "Simulation", "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
+            "HostSide", "HostStack", "Linux", "Machines", "Names", "Netlink", "Neutron", "OpenStack", "Reachability",
+            "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
         ], small),
     target(
         "Program/Lab",
@@ -212,7 +217,7 @@ let unitTests: [Target] = [
         "Endpoints",
         [
             "API", "Answers", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron",
-            "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            "OpenStack", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
         ]),
     tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
     tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),

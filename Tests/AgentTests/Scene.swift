@@ -83,7 +83,9 @@ final class Scene {
             index: 0, epoch: Scene.epoch(topology, isReplicated ? replication : nil), state: state,
             installsStanding: installsStanding, clock: { [passed] in monotonicNanoseconds() + passed.withLock { $0 } },
             broadcast: { message in posted.messages.withLock { $0.append(message) } },
-            forwardQuestion: { [questions] question in questions.list.withLock { $0.append(question) } })
+            forwardQuestion: { [questions] in
+                if case .name(let question) = $0 { questions.list.withLock { $0.append(question) } }
+            })
         wake()
     }
 

@@ -116,6 +116,10 @@ def checking(c):
     files = glob.glob(f"{ROOT}/cluster-examples/*.yaml") + [f"{ROOT}/Tests/StoreTests/Fixtures/objects.yaml"]
     files.append(saved(c, c.ask("n1", "export", "--tenant", "acme")))
     check("check needs no cluster", c.run("check", *files).count("no mistakes") == len(files))
+    for peer, status, words in ("192.0.2.1", 0, "no mistakes"), ("x", 1, "underlay peer 1"):
+        underlay = f"loopback: 198.51.100.1\nas: 65001\npeers: [{{ address: {peer}, as: 65000 }}]"
+        done = subprocess.run([sys.argv[1], "check", "-"], input=underlay, capture_output=True, text=True)
+        check(f"check reads an underlay file: {words}", done.returncode == status and words in done.stdout + done.stderr)
     schema = jsonschema.Draft7Validator(json.loads(c.run("check", "--schema")))
     for file in files:
         schema.validate(json.loads(json.dumps(yaml.safe_load(open(file)))))

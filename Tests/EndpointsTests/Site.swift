@@ -8,6 +8,8 @@ import HTTP
 import Machines
 import NIOCore
 import NIOHTTP1
+import Neutron
+import OpenStack
 import Store
 import TLS
 import Topology
@@ -16,7 +18,7 @@ import Wire
 @testable import API
 
 /// A cluster of one real replica, with the endpoints for objects but without sockets.
-final class Site: ReplicatedNode {
+final class Site: OpenStackNode {
     let replica: Replica
     private let directory = NSTemporaryDirectory() + "selvage-site-\(UUID().uuidString)"
 
@@ -79,6 +81,8 @@ final class Site: ReplicatedNode {
         try job()
     }
     func openConnections(in zones: Set<Wire.Tag>) -> [(zone: Wire.Tag, tuple: ConnectionTuple)] { [] }
+    func forwardingPorts(on hosts: Set<String>) -> ForwardingPorts { ForwardingPorts() }
+    func compared(problem: String) {}
     func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem] { [] }
     func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String] { [:] }
 
@@ -111,7 +115,7 @@ struct Client: Sendable {
             ObjectEndpoints(node: site).all + RuleEndpoints(node: site).all + ChangeEndpoints(node: site).all
                 + HistoryEndpoints(node: site).all + [.reach(on: site)]
                 + MapEndpoints(node: site, run: { try $1(PortFacts()) }).all,
-            foreign: NeutronEndpoints(node: site, isLocal: false).endpoint,
+            foreign: { [neutron = NeutronAPI(site)] in neutron.endpoint(for: $0, $1, isLocal: false) },
             identify: { _ in
                 onIdentify()
                 return Caller(name: "the caller", role: role)
@@ -125,8 +129,10 @@ struct Client: Sendable {
 
     func apply(_ manifest: String) async -> Site.Answer { await send("POST", "/v1/apply", manifest) }
 
-    func send(_ method: String, _ path: String, _ body: String, ifMatch: UInt64? = nil) async -> Site.Answer {
-        var head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path)
+    func send(_ method: String, _ path: String, _ body: String, ifMatch: UInt64? = nil, fields: HTTPHeaders = [:]) async
+        -> Site.Answer
+    {
+        var head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path, headers: fields)
         if let ifMatch { head.headers.add(name: "if-match", value: "\(ifMatch)") }
         let reply =
             switch responder.makeGate(for: HTTPClient()).admit(head) {

@@ -143,8 +143,8 @@ private func fuzzConnection(_ bytes: [UInt8], _ service: BridgeClient.Service) {
         for request in server.take(segment, now: 0).requests {
             switch request {
             case .question(let query): _ = server.answer(query.answer(code: .refused), now: 0)
-            case .page(let head):
-                _ = server.answer(MetadataPages(of: .blank, in: Topology()).response(to: head), now: 0)
+            case .page(let request):
+                _ = server.answer(MetadataPages(of: .blank, in: Topology()).response(to: request), now: 0)
             }
         }
         at += size

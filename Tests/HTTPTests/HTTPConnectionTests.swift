@@ -54,6 +54,12 @@ struct HTTPConnectionTests {
         }
     }
 
+    @Test func `a request with Upgrade is the last of its connection`() throws {
+        let output = try TestConnection().send("GET /a HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")
+        #expect(responses(output) == ["200 /a"])
+        #expect(output.contains("Connection: close\r\n"))
+    }
+
     @Test func `a response to HEAD has a length and no body`() throws {
         let output = try TestConnection().send("HEAD /abc HTTP/1.1\r\n\r\n")
         #expect(responses(output) == ["200"])

@@ -24,6 +24,9 @@ import Topology
                 "more than 500000 values"
             ),
             (String(repeating: "[", count: 100), "nested too deeply"),
+            (String(repeating: "[", count: 3_000_000), "nested too deeply"),
+            (String(repeating: "{a: ", count: 700_000), "nested too deeply"),
+            (String(repeating: "- ", count: 1_000_000), "nested too deeply"),
             ("tenants: *t", "m:1:10: *t has no anchor"),
             ("tenants: !include t.yaml", "the tag !include"),
             (

@@ -124,6 +124,40 @@ import Topology
         #expect(topology.ports.values.map(\.isEnabled) == [false])
     }
 
+    @Test mutating func `filters and conditions hold, or are refused`() throws {
+        let ids = try ["b", "a", "c"].map { try create("network", ["name": $0]) }
+        var edit = TopologyEdit(topology)
+        func names(_ query: [String: [String]]) throws -> String? {
+            var request = NeutronRequest("GET", "v2.0/networks")
+            request.query = query
+            return try request.answer(&edit).body?["networks"]?.items.compactMap { $0["name"]?.text }.joined()
+        }
+        #expect(try names(["sort_key": ["name"], "sort_dir": ["desc"], "name": ["a", "c"]]) == "ca")
+        #expect(try names(["sort_key": ["name"], "marker": [ids[1].words()]]) == "bc")
+        #expect(throws: NeutronError.self) { try names(["nmae": ["a"]]) }
+        var request = NeutronRequest("DELETE", "v2.0/networks/\(ids[0].words())")
+        request.conditions = ["revision_number=2"]
+        let refusal = #expect(throws: NeutronError.self) { try request.answer(&edit) }
+        #expect(refusal?.status == 412)
+        request.conditions = ["revision_number=1"]
+        #expect(try request.answer(&edit).status == 204)
+    }
+
+    @Test mutating func `a network's MTU reaches DHCP and advertisements, and a router may have the first address`()
+        throws
+    {
+        #expect(status("network", ["mtu": "1501"], as: "a") == 400)
+        let network = try create("network", ["mtu": "1300"])
+        _ = try create("subnet", ["network_id": network, "cidr": "10.0.0.0/24", "ip_version": "4"])
+        let subnet = try create(
+            "subnet", ["network_id": network, "cidr": "fd00:7::/64", "ip_version": "6", "gateway_ip": "fd00:7::"])
+        let router = try create("router", [:])
+        try call("PUT", "v2.0/routers/\(router.words())/add_router_interface", ["subnet_id": subnet])
+        let bridge = try #require(topology.bridges.values.first)
+        #expect(bridge.dhcp.compactMap(\.mtu) + bridge.advertised.compactMap(\.mtu) == [1300, 1300])
+        #expect(topology.ports.values.flatMap(\.addresses).map { "\($0)" } == ["fd00:7::/64"])
+    }
+
     @Test mutating func `an export can be applied, and leaves the resources alone`() throws {
         _ = try build()
         let manifest = try ManifestReader.read(

@@ -180,6 +180,23 @@ import Wire
         return steps.map { Transaction(time: 1900, operations: $0) }
     }
 
+    /// DNS names of a host, and Nova's metadata service.
+    private static var commandsOfFormat9: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.4.0", format: 9)
+        var host = Topology().host("named", at: "192.0.2.99")
+        host.dnsNames = ["named.example.org"]
+        var bridge = Bridge(path: DevicePath(tenant: NeutronResource.tenant, name: "network"))
+        bridge.relaysMetadata = true
+        var settings = NeutronResource(name: "driver")
+        settings.password = "s3cret"
+        let objects = [TopologyObject(host), TopologyObject(bridge), TopologyObject(settings)]
+        return [[.putNode(node), .setFormat(9)], objects.map { .put($0) }].map {
+            Transaction(time: 2000, operations: $0)
+        }
+    }
+
     private static func entries(_ version: String) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -192,7 +209,7 @@ import Wire
         ]
         let formats = [
             ("1", commands), ("5", commandsOfFormat5), ("6", commandsOfFormat6), ("7", commandsOfFormat7),
-            ("8", commandsOfFormat8),
+            ("8", commandsOfFormat8), ("9", commandsOfFormat9),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -232,7 +249,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1", "5", "6", "7", "8"])
+    @Test(arguments: ["1", "5", "6", "7", "8", "9"])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: String
     ) throws {
@@ -255,7 +272,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < "8") == read.trials.isEmpty)
     }
 
-    @Test(arguments: ["1", "5", "6", "7", "8"]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: ["1", "5", "6", "7", "8", "9"]) func `this version still writes what earlier ones wrote`(
         _ version: String
     )
         throws

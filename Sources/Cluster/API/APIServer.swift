@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Console
 import Endpoints
 import HTTP
 import NIOCore
@@ -14,6 +15,7 @@ package final class APIServer: Sendable {
     /// Maximum number of open connections, for the socket and the TLS address each.
     private static let connectionLimit = 1024
     private let node: any NodeInterface
+    private let foreign: [any ForeignAPI]
     /// Never shut down: late responses still need it. With one thread, requests would be slower than the consensus.
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
     private let tls: Mutex<TLSContext>
@@ -22,7 +24,8 @@ package final class APIServer: Sendable {
     /// The certificate of each client's newest connection, by name.
     package let clients = Mutex<[String: Certificate]>([:])
 
-    package init(_ node: any NodeInterface, tls: TLSContext) {
+    package init(_ node: any NodeInterface, foreign: [any ForeignAPI], tls: TLSContext) {
+        self.foreign = foreign
         self.node = node
         self.tls = Mutex(tls)
     }
@@ -34,11 +37,11 @@ package final class APIServer: Sendable {
     package func start(socket: String, host: String, port: Int) async throws {
         let endpoints = APIServer.endpoints(of: node)
         let local = APIResponder(
-            endpoints, foreign: ForeignEndpoints(node: node, isLocal: true).endpoint,
+            endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: true) },
             identify: { [host = node.name] _ in Caller(name: "the local operator", role: .operator, host: host) })
         try await serve(at: .socket(socket), local)
         let remote = APIResponder(
-            endpoints, foreign: ForeignEndpoints(node: node, isLocal: false).endpoint,
+            endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: false) },
             onCertificate: { [self] certificate in
                 if let client = ClientIdentity(certificate) { clients.withLock { $0[client.name] = certificate } }
             }, refusals: node.refusals,
@@ -48,6 +51,11 @@ package final class APIServer: Sendable {
                 return caller
             })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
+    }
+
+    private func otherEndpoint(for head: HTTPRequestHead, _ target: RequestTarget, isLocal: Bool) -> Endpoint? {
+        if let file = ConsoleFiles.reply(to: head.method, target.path) { return Endpoint(.open, .brief) { _ in file } }
+        return foreign.compactMap { $0.endpoint(for: head, target, isLocal: isLocal) }.first
     }
 
     private func serve(

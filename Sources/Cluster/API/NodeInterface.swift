@@ -32,8 +32,6 @@ package protocol NodeInterface: ReplicatedNode {
     func problem(of port: PortPath) async -> String?
     /// Gives a closed interface back to its host. Returns false if it wasn't closed.
     func release(_ interface: String, on host: String) async throws -> Bool
-    /// Answers a call of Docker's plugin protocol; `nil` for an unknown one.
-    func answerDocker(_ call: String, _ body: Value) async -> Value?
 
     /// Writes a line to the node's log.
     func log(_ line: String)

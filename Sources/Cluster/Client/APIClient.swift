@@ -13,6 +13,8 @@ package struct APIClient: Sendable {
     /// The address of the node.
     package enum Target: Sendable {
         case socket(String)
+        /// Without encryption. No node listens so, but services of OpenStack may.
+        case plain(host: String, port: Int)
         /// `name` is the name that the node's certificate must hold; `nil` if it isn't checked.
         case tls(host: String, port: Int, TLSContext, name: String?)
     }
@@ -109,7 +111,8 @@ package struct APIClient: Sendable {
     private var host: String {
         switch target {
         case .socket: "localhost"
-        case .tls(let host, let port, _, _): host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+        case .tls(let host, let port, _, _), .plain(let host, let port):
+            host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         }
     }
 
@@ -132,7 +135,8 @@ package struct APIClient: Sendable {
             }
         switch target {
         case .socket(let path): return bootstrap.connect(unixDomainSocketPath: path)
-        case .tls(let host, let port, _, _): return bootstrap.connect(host: host, port: port)
+        case .tls(let host, let port, _, _), .plain(let host, let port):
+            return bootstrap.connect(host: host, port: port)
         }
     }
 }
@@ -153,7 +157,7 @@ package struct ClientError: Error, Sendable, CustomStringConvertible {
                 ? "no node answers at \(path)\n    start it (selvage node, or systemctl start selvage), or name another with --socket or --server"
                 : "cannot reach \(path): \(connectionFailure(error))"
                     + ((error as? IOError)?.errnoCode == EACCES ? "\n    use sudo" : "")
-        case .tls(let host, let port, _, _):
+        case .tls(let host, let port, _, _), .plain(let host, let port):
             description = "cannot reach \(host):\(port): \(connectionFailure(error))"
         }
     }

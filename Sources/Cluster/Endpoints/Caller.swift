@@ -37,6 +37,8 @@ package enum Credential: Sendable {
     case node(PeerIdentity, CertificateValidity)
     case client(ClientIdentity, CertificateValidity)
 
+    package init(key: String) { self = .key(AccessKeys.read(key)) }
+
     /// - Parameter authorization: the header field. It takes precedence over the certificate.
     init(authorization: String?, _ client: HTTPClient) {
         if let authorization {

@@ -41,7 +41,7 @@ package enum Founding {
     }
 
     /// Names in a node's certificate.
-    package static func names(_ identity: PeerIdentity, _ name: String, _ addresses: [String], host: Host? = nil)
+    package static func names(_ identity: PeerIdentity, _ name: String, _ addresses: [String], dnsNames: [String] = [])
         -> CertificateNames
     {
         var names = CertificateNames(commonName: name)
@@ -56,7 +56,7 @@ package enum Founding {
                 names.dns.append(host)
             }
         }
-        for name in host?.dnsNames ?? [] where !names.dns.contains(name) { names.dns.append(name) }
+        for name in dnsNames where !names.dns.contains(name) { names.dns.append(name) }
         return names
     }
 

@@ -53,12 +53,16 @@ package struct Alarm: Hashable, Sendable {
         case monitors
         case monitorPorts = "monitor-ports"
         case records
+        // OpenStack.
+        case neutron
+        case metadata
 
         /// Whether `cluster status` shows it too, and ends with 1. That excludes what is normal while a host is maintained,
         /// and what is a tenant's matter.
         package var isClusterAlarm: Bool {
             switch self {
-            case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial:
+            case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
+                .metadata:
                 false
             default: true
             }

@@ -86,14 +86,14 @@ package final class Agent: Sendable {
     private let counted = CountedFlows()
     private let announcer: Announcer
     private let logRule: @Sendable (RuleLog) -> Void
-    private let forwardQuestion: @Sendable (NameQuestion) -> Void
+    private let forwardQuestion: @Sendable (ForwardedQuestion) -> Void
     private let onPortsWanted: @Sendable () -> Void
 
     /// Creates an engine with an empty topology.
     ///
     /// - Parameters:
     ///   - logRule: receives log lines of rules; called on packet threads.
-    ///   - forwardQuestion: receives DNS questions that other servers have to answer; called on packet threads. See
+    ///   - forwardQuestion: receives questions that other servers have to answer; called on packet threads. See
     ///     ``deliver(_:to:)``.
     ///   - onPortsWanted: called when ``takePortDemand()`` has new demands; on any thread.
     ///   - onMachines: called when ``machines`` has MACs to take; on packet threads, so it must not block.
@@ -103,7 +103,7 @@ package final class Agent: Sendable {
     package init(
         host: String, datapath: any Datapath, boundary: HostBoundary, encryptedPort: UInt16,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
-        forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
+        forwardQuestion: @escaping @Sendable (ForwardedQuestion) -> Void = { _ in },
         onPortsWanted: @escaping @Sendable () -> Void = {}, onMachines: @escaping @Sendable () -> Void = {},
         onDetours: @escaping @Sendable () -> Void = {},
         say: @escaping @Sendable (String) -> Void = { _ in }
@@ -182,6 +182,10 @@ package final class Agent: Sendable {
     /// Sends a machine the answer to its DNS question.
     package func deliver(_ answer: [UInt8], to question: NameQuestion) {
         announcer.tellFirst(.deliver(answer, to: question))
+    }
+
+    package func deliver(_ response: [UInt8], to page: PageQuestion) {
+        announcer.tellFirst(.deliverPage(response, to: page))
     }
 
     /// Sends frames of a bridge out of a port that is bound here.

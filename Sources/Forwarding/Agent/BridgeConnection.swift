@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Simulation
+import Topology
 import Wire
 
 /// Server side of a TCP connection by which a machine sends DNS questions, or one request for metadata (RFC 9293, 7766).
@@ -11,8 +12,7 @@ struct BridgeConnection: Sendable {
     /// A whole message of the client.
     enum Request: Sendable {
         case question(DNSQuery)
-        /// The head of an HTTP request.
-        case page([UInt8])
+        case page(MetadataRequest)
     }
 
     private let service: BridgeClient.Service
@@ -123,7 +123,9 @@ struct BridgeConnection: Sendable {
     /// Sends the answer to one of the open questions, in any order (RFC 7766 section 7).
     mutating func answer(_ message: [UInt8], now: UInt64) -> [TCPSegment] {
         if isClosing { return [] }
-        guard message.count <= UInt16.max, outgoing.count + message.count <= AgentLimits.nameAnswerBytes else {
+        guard service == .metadata || message.count <= UInt16.max,
+            outgoing.count + message.count <= AgentLimits.nameAnswerBytes
+        else {
             return [abort()]
         }
         openQuestions -= 1
@@ -201,20 +203,18 @@ struct BridgeConnection: Sendable {
             expected &+= 1
             hasClientEnded = true
         }
-        let requests = service == .names ? takeQuestions() : takeHead()
+        let requests = service == .names ? takeQuestions() : takePageRequest()
         openQuestions += requests?.count ?? 0
         return requests
     }
 
-    /// An empty line ends the head (RFC 9112 section 2.2). The answer closes the connection, so what follows is ignored.
-    private mutating func takeHead() -> [Request]? {
-        let head = received.filter { $0 != UInt8(ascii: "\r") }
-        let lineEnd = UInt8(ascii: "\n")
-        guard let end = head.indices.dropFirst().first(where: { head[$0] == lineEnd && head[$0 - 1] == lineEnd }) else {
+    /// The answer closes the connection, so what follows the first request is ignored.
+    private mutating func takePageRequest() -> [Request]? {
+        guard openQuestions == 0, let request = MetadataRequest(received) else {
             return received.count > AgentLimits.metadataRequestBytes ? nil : []
         }
         received = []
-        return [.page(Array(head[..<end]))]
+        return [.page(request)]
     }
 
     /// Each question follows its length of two bytes (RFC 1035 section 4.2.2).

@@ -27,35 +27,39 @@ struct BridgeConnections: Sendable {
 
     /// Takes a segment of a machine.
     ///
-    /// - Parameter page: the response to a request for metadata; `nil` resets the connection.
     /// - Returns: segments to send at once, and questions for ``answer(_:to:now:)``.
-    mutating func take(_ packet: BridgeSegment, now: UInt64, page: ([UInt8]) -> [UInt8]?) -> (
-        replies: [Reply], questions: [NameQuestion]
+    mutating func take(_ packet: BridgeSegment, now: UInt64) -> (
+        replies: [Reply], questions: [NameQuestion], page: PageQuestion?
     ) {
         let (client, segment) = (packet.client, packet.segment)
         let control = segment.flags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst | TCPFlags.fin)
         // A repeated SYN belongs to the connection that it opened.
         if control == TCPFlags.syn, connections[client.port]?[client]?.clientStart != segment.sequence {
-            return (open(client, segment, now: now), [])
+            return (open(client, segment, now: now), [], nil)
         }
         guard let (start, step) = update(client, { ($0.start, $0.take(segment, now: now)) }) else {
-            return (segment.reset.map { [(client, $0)] } ?? [], [])
+            return (segment.reset.map { [(client, $0)] } ?? [], [], nil)
         }
-        var segments = step.segments
+        var page: PageQuestion?
         var questions: [NameQuestion] = []
         for request in step.requests {
             switch request {
             case .question(let query):
                 questions.append(
                     NameQuestion(query: query, resolvers: packet.resolvers, client: client, connection: start))
-            case .page(let head):
-                segments +=
-                    update(client) { connection in
-                        page(head).map { connection.answer($0, now: now) } ?? [connection.abort()]
-                    } ?? []
+            case .page(let request): page = PageQuestion(request: request, client: client, connection: start)
             }
         }
-        return (segments.map { (client, $0) }, questions)
+        return (step.segments.map { (client, $0) }, questions, page)
+    }
+
+    /// Sends the response to a request for metadata; `nil` resets the connection.
+    mutating func answer(_ response: [UInt8]?, to question: PageQuestion, now: UInt64) -> [Reply] {
+        let segments = update(question.client) { connection -> [TCPSegment] in
+            guard connection.start == question.connection else { return [] }
+            return response.map { connection.answer($0, now: now) } ?? [connection.abort()]
+        }
+        return (segments ?? []).map { (question.client, $0) }
     }
 
     /// Sends an answer to a question of ``take(_:now:)``.

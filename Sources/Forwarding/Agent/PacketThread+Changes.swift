@@ -47,6 +47,7 @@ extension PacketThread {
                 counters.drops = counts.drops
                 reply.put(counters)
             case .deliver(let answer, let question): deliver(answer, to: question, thread, generation: 0)
+            case .deliverPage(let response, let page): deliver(response, to: page, thread, generation: 0)
             case .deliverAll(let frames, let port):
                 guard let index = epoch.fabric.port(port) else { continue }
                 for frame in frames { send(frame, leaving: index, isFromBridge: true, thread, generation: 1) }

@@ -12,7 +12,7 @@ extension PacketThread {
     @discardableResult
     func forward(_ question: NameQuestion) -> Bool {
         guard mayAsk(question.client) else { return false }
-        forwardQuestion(question)
+        forwardQuestion(.name(question))
         return true
     }
 
@@ -26,14 +26,9 @@ extension PacketThread {
     /// Takes a segment of a connection with a bridge's name server or metadata service.
     func take(_ segment: BridgeSegment, _ thread: any DatapathThread, generation: Int) {
         guard let port = epoch.fabric.port(segment.client.port), mayAnswer(port) else { return }
-        let (replies, questions) = bridgeConnections.withLock { connections in
-            connections.take(segment, now: now) { head in
-                let topology = epoch.fabric.topology
-                guard mayAsk(segment.client), let own = topology.ports[epoch.fabric.path(port)] else { return nil }
-                return MetadataPages(of: own, in: topology).response(to: head)
-            }
-        }
+        let (replies, questions, page) = bridgeConnections.withLock { $0.take(segment, now: now) }
         send(replies, thread, generation: generation)
+        if let page { answer(page, of: epoch.fabric.path(port), thread, generation: generation) }
         for question in questions {
             // One segment may hold many questions, so each counts. Clients don't repeat them by TCP, so each gets an answer.
             let failure = question.query.answer(code: .failure, isOwn: false)
@@ -41,6 +36,23 @@ extension PacketThread {
             if answer == nil, forward(question) { continue }
             deliver(answer ?? failure, to: question, thread, generation: generation)
         }
+    }
+
+    private func answer(_ page: PageQuestion, of path: PortPath, _ thread: any DatapathThread, generation: Int) {
+        let topology = epoch.fabric.topology
+        guard mayAsk(page.client), let port = topology.ports[path] else {
+            return deliver(nil, to: page, thread, generation: generation)
+        }
+        if topology.bridges[path.device]?.relaysMetadata == true, page.request.refusal == nil {
+            return forwardQuestion(.page(page, of: path))
+        }
+        deliver(
+            MetadataPages(of: port, in: topology).response(to: page.request), to: page, thread, generation: generation)
+    }
+
+    /// Sends a machine the response to its request for metadata; `nil` resets the connection.
+    func deliver(_ response: [UInt8]?, to page: PageQuestion, _ thread: any DatapathThread, generation: Int) {
+        send(bridgeConnections.withLock { $0.answer(response, to: page, now: now) }, thread, generation: generation)
     }
 
     /// Sends a machine the answer to its question.

@@ -42,6 +42,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case trafficLog(BlockingPromise<TrafficLog>)
         /// Send a machine the answer to its DNS question.
         case deliver([UInt8], to: NameQuestion)
+        case deliverPage([UInt8], to: PageQuestion)
         /// Send frames of a bridge out of a port of this host.
         case deliverAll([[UInt8]], port: Tag)
         /// Send frames out of a port of this host without simulating them.
@@ -103,7 +104,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var logBudget: [RuleReference: EventBudget] = [:]
     let logRule: @Sendable (RuleLog) -> Void
     /// Forwards DNS questions to other servers. The answer arrives as ``Message/deliver(_:to:)``.
-    let forwardQuestion: @Sendable (NameQuestion) -> Void
+    let forwardQuestion: @Sendable (ForwardedQuestion) -> Void
     let bridgeConnections: SharedBridgeConnections
     /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
     var nextNameTick: UInt64 = 0
@@ -135,7 +136,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         sharesFlows: Bool = false, clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds,
         broadcast: @escaping @Sendable (Message) -> Void,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
-        forwardQuestion: @escaping @Sendable (NameQuestion) -> Void = { _ in },
+        forwardQuestion: @escaping @Sendable (ForwardedQuestion) -> Void = { _ in },
         bridgeConnections: SharedBridgeConnections = SharedBridgeConnections(), shares: TenantShares = TenantShares(),
         claims: ClaimInbox = ClaimInbox(), counted: CountedFlows? = nil, captures: Captures = Captures()
     ) {

@@ -328,7 +328,7 @@ package struct FabricTables: Sendable {
         var links: [Int32] = []
         var routerPorts: [Int32] = []
         var allowedHere: Set<Prefix> = []
-        var hasMetadata = !bridge.metadata.isEmpty
+        var hasMetadata = !bridge.metadata.isEmpty || bridge.relaysMetadata
         for number in portsOfBridge[Int(index)] {
             let port = ports[Int(number)]
             if port.vlanKind == .trunk || port.vlan != 0 { record.isVLANAware = true }

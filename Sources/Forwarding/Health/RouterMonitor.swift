@@ -119,7 +119,7 @@ package final class RouterMonitor: Sendable {
     private func listen() {
         var monitor = HealthMonitor(.ping)
         monitor.timeout = 500
-        let check = MemberCheck(loop: loop, monitor: monitor, tls: tls)
+        let check = HealthCheck(loop: loop, monitor: monitor, tls: tls)
         check.ask(Port.monitorAddresses[0].address, port: 0).whenSuccess { [self] result in
             if result?.isGood == true {
                 lastHeard.store(monotonicNanoseconds(), ordering: .relaxed)
@@ -154,7 +154,7 @@ package final class RouterMonitor: Sendable {
             guard budget.begin(now: now) else { break }
             begun += 1
             state.value.isDue.remove(target)
-            let check = MemberCheck(loop: loop, monitor: monitor, tls: tls)
+            let check = HealthCheck(loop: loop, monitor: monitor, tls: tls)
             let port = monitor.port ?? target.member.port ?? 0
             check.ask(target.member.address, port: port).whenSuccess { [self] result in
                 budget.end()

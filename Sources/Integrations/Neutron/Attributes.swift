@@ -84,7 +84,7 @@ extension Resource {
         let (name, state) = (Attribute("name", .text, ""), Attribute("admin_state_up", .flag, true))
         let own: [Attribute] =
             switch self {
-            case .securityGroup: [name]
+            case .securityGroup: [name, Attribute("stateful", .flag, true)]
             case .rule:
                 [
                     Attribute("security_group_id", .text, fixed: true),
@@ -99,6 +99,7 @@ extension Resource {
             case .network:
                 [
                     name, state, Attribute("port_security_enabled", .flag, true),
+                    Attribute("mtu", .number(576...9000), .null), Attribute("is_default", .flag, false, admin: true),
                     Attribute("shared", .flag, false, admin: true),
                     Attribute("router:external", .flag, false, admin: true),
                     Attribute(
@@ -154,12 +155,37 @@ extension Resource {
         return own + common
     }
 
+    /// The attributes that clients only read, see ``Session/view(_:_:)``.
+    var derivedAttributes: [String] {
+        let own: [String] =
+            switch self {
+            case .securityGroup: ["shared"]
+            case .rule: ["remote_address_group_id"]
+            case .network: ["status", "subnets", "availability_zones", "availability_zone_hints"]
+            case .subnet: ["service_types", "subnetpool_id", "shared", "router:external"]
+            case .router: ["status", "availability_zones", "availability_zone_hints"]
+            case .port: ["status", "binding:vif_type"]
+            case .floatingIP: ["status", "router_id"]
+            }
+        return own + ["id", "tenant_id", "revision_number", "created_at", "updated_at"]
+    }
+
+    /// Terraform lists a network's provider attributes as its only segment.
+    private func withSegment(_ body: Value) throws -> Value {
+        guard self == .network, let segments = body["segments"]?.items else { return body }
+        guard segments.count <= 1 else { throw NeutronError.invalid("a network has one segment") }
+        var flat = body
+        flat["segments"] = nil
+        let given = segments.flatMap(\.members).filter { !["", "0"].contains($0.value.text) }
+        return flat.overlaid(by: Value(.object(given)))
+    }
+
     /// Checks the attributes of a request, and returns them in their usual spelling.
     func checked(_ body: Value, isNew: Bool, isAdmin: Bool) throws -> Value {
         guard body.isObject else { throw NeutronError.invalid("the body needs an object \(rawValue)") }
         var given: Value = [:]
         let attributes = attributes
-        for member in body.members {
+        for member in try withSegment(body).members {
             guard
                 let attribute = attributes.first(where: {
                     $0.name == (member.key == "tenant_id" ? "project_id" : member.key)

@@ -88,7 +88,7 @@ struct Cloud {
         }
         edit.put(
             try NeutronResource(name: Self.stateName, ["serial": .integer(serial &+ 1), "mirror": .boolean(isMirror)]))
-        try Drawing(cloud: self).update(&edit)
+        try Drawing(self, in: edit.topology).update(&edit)
         before = [:]
     }
 }

@@ -9,7 +9,8 @@ extension Drawing {
     static let nothing: Value = [["id": "nothing", "network": "0.0.0.0/32"]]
 
     private static let protocols: [String: UInt8] = [
-        "icmp": 1, "igmp": 2, "ipip": 4, "tcp": 6, "egp": 8, "udp": 17, "dccp": 33, "ipv6-encap": 41, "rsvp": 46,
+        "ip": 0, "ipv6-route": 43, "ipv6-frag": 44, "ipv6-nonxt": 59, "ipv6-opts": 60, "icmp": 1, "igmp": 2, "ipip": 4,
+        "tcp": 6, "egp": 8, "udp": 17, "dccp": 33, "ipv6-encap": 41, "rsvp": 46,
         "gre": 47, "esp": 50, "ah": 51,
         "icmpv6": 58, "ipv6-icmp": 58, "ospf": 89, "vrrp": 112, "pgm": 113, "sctp": 132, "udplite": 136,
     ]

@@ -9,6 +9,14 @@ import Wire
 /// A mirror gets resources in any order. So a reference to a missing resource is left out, and drawn when that resource comes.
 struct Drawing {
     let cloud: Cloud
+    private let roomInTunnels: Int
+    private let relaysMetadata: Bool
+
+    init(_ cloud: Cloud, in topology: Topology) {
+        self.cloud = cloud
+        roomInTunnels = topology.roomInTunnels
+        relaysMetadata = DriverSettings(topology)?.nova != nil
+    }
 
     /// An object with its fields as in a manifest.
     typealias Object = (kind: ObjectKind, name: String, fields: Value)
@@ -50,6 +58,10 @@ struct Drawing {
                 port.keepBindingSettings(of: old)
             }
             drawn.content = port
+        }
+        if var bridge = drawn.as(Bridge.self) {
+            bridge.relaysMetadata = relaysMetadata
+            drawn.content = bridge
         }
         edit.put(drawn.content)
     }
@@ -117,6 +129,8 @@ struct Drawing {
 
     private func network(_ network: Value) -> [Object] {
         var (networks, dhcp, advertised): ([Value], [Value], [Value]) = ([], [], [])
+        // A network that fills the tunnels follows them, as when encryption takes some of their room.
+        let mtu = network.number("mtu").flatMap { (1..<roomInTunnels).contains($0) ? Value.integer($0) : nil }
         for subnet in cloud.all(.subnet, "network_id", network.id) {
             guard let cidr = subnet.network("cidr") else { continue }
             networks.append(.text(cidr))
@@ -124,6 +138,7 @@ struct Drawing {
             let servers = Value.array(subnet.list("dns_nameservers").filter { $0.prefix?.family == cidr.family })
             var settings: Value = ["subnet": .text(cidr), "dns": servers]
             if cidr.family == .ipv4 {
+                settings["mtu"] = mtu
                 settings["router"] = subnet.address("gateway_ip").flatMap { cidr.isHost($0) ? .text($0) : nil }
                 settings["routes"] = .array(
                     subnet.list("host_routes").map {
@@ -133,7 +148,9 @@ struct Drawing {
                 settings["stateless"] = .boolean(subnet.isAutoconfigured)
                 // With only an address mode, a router outside advertises.
                 if subnet.string("ipv6_ra_mode") != "" || subnet.string("ipv6_address_mode") == "" {
-                    advertised.append(["prefix": .text(cidr), "dns": servers])
+                    var prefix: Value = ["prefix": .text(cidr), "dns": servers]
+                    prefix["mtu"] = mtu
+                    advertised.append(prefix)
                 }
             }
             dhcp.append(settings)
@@ -210,6 +227,11 @@ struct Drawing {
         fields["routes"] = .array(routes)
         return (Router.kind, "\(Self.path(router.id))", fields)
     }
+}
+
+extension Topology {
+    /// The largest MTU of a network.
+    var roomInTunnels: Int { hosts.keys.compactMap(overlayMTU).min() ?? 1500 }
 }
 
 extension Cloud {

@@ -18,12 +18,21 @@ package struct NeutronRequest: Sendable {
     package var root = ""
     /// The time, as in RFC 3339.
     package var time = ""
+    /// The values of `If-Match`.
+    package var conditions: [String] = []
+    /// The cluster's command format.
+    package var format = UInt8.max
+    /// Needed only if ``showsStatus``.
+    package var forwarding = ForwardingPorts()
+
+    package var showsStatus: Bool { path.count > 1 && path[1] == "ports" && ["GET", "PUT"].contains(method) }
 
     private static let extensions = [
         "allowed-address-pairs", "binding", "ext-gw-mode", "external-net", "extraroute", "net-mtu", "port-security",
         "project-id", "provider",
         "router", "security-group", "standard-attr-description", "standard-attr-revisions", "standard-attr-tag",
-        "standard-attr-timestamp",
+        "standard-attr-timestamp", "extraroute-atomic", "filter-validation", "ip-substring-filtering",
+        "net-mtu-writable", "revision-if-match", "sorting",
     ]
 
     package init(_ method: String, _ path: String) {
@@ -42,12 +51,16 @@ package struct NeutronRequest: Sendable {
     }
 
     package func answer(_ edit: inout TopologyEdit) throws -> Answer {
-        if path == ["mirror"] { return try mirror(&edit) }
+        if path.first == "mirror" { return (200, try mirror(&edit)) }
         guard path.count > 1, path[0] == "v2.0" else { throw unknown }
         if path[1] == "extensions", method == "GET" { return (200, try extensions()) }
         guard let kind = Resource(plural: path[1]) else { throw unknown }
-        var session = Session(cloud: Cloud(edit.topology), topology: edit.topology, project: project, time: time)
-        if project == nil, method != "GET", session.cloud.hasNoDevices { session.cloud.isMirror = false }
+        var session = Session(
+            cloud: Cloud(edit.topology), topology: edit.topology, project: project, time: time, forwarding: forwarding)
+        if project == nil, method != "GET", session.cloud.hasNoDevices {
+            session.cloud.isMirror = false
+            edit.delete(DriverSettings.key)
+        }
         if session.cloud.isMirror, method != "GET" {
             throw NeutronError(
                 409, "Conflict", "these resources are a copy of a neutron-server's: send changes to that server")
@@ -76,7 +89,7 @@ package struct NeutronRequest: Sendable {
         case "GET":
             if kind == .securityGroup, let project, !session.cloud.isMirror { _ = session.defaultGroup(of: project) }
             let all = session.cloud.all(kind) { session.sees(kind, $0) }.map { session.view(kind, $0) }
-            return (200, page(all.filter(matches), of: kind))
+            return (200, [kind.plural: .array(try ListQuery(kind, query).page(of: all).map(selected))])
         case "POST":
             let bulk = body[kind.plural]?.items
             if bulk?.count ?? 0 > 256 { throw NeutronError.invalid("create up to 256 resources at once") }
@@ -90,6 +103,7 @@ package struct NeutronRequest: Sendable {
 
     private func member(_ kind: Resource, _ id: String, _ session: inout Session) throws -> Answer {
         var resource = try method == "GET" ? session.find(kind, id) : session.own(kind, id)
+        if method != "GET" { try checkRevision(of: resource) }
         switch (method, path.dropFirst(3).first) {
         case ("GET", nil): break
         case ("PUT", nil):
@@ -102,6 +116,9 @@ package struct NeutronRequest: Sendable {
             return (200, try session.addInterface(to: resource, body))
         case ("PUT", "remove_router_interface") where kind == .router:
             return (200, try session.removeInterface(from: resource, body))
+        case ("PUT", "add_extraroutes") where kind == .router, ("PUT", "remove_extraroutes") where kind == .router:
+            resource = try session.changeRoutes(
+                of: resource, body["router"] ?? .null, adds: path[3] == "add_extraroutes")
         case (_, "tags"): return try tags(kind, resource, &session)
         default: throw unknown
         }
@@ -122,27 +139,19 @@ package struct NeutronRequest: Sendable {
         return method == "DELETE" ? (204, nil) : tag == nil ? (200, ["tags": tags]) : (201, nil)
     }
 
-    /// Whether a resource passes the filters of the query. Other parameters are ignored.
-    private func matches(_ resource: Value) -> Bool {
-        query.allSatisfy { key, wanted in
-            if ["tags", "tags-any", "not-tags", "not-tags-any"].contains(key) {
-                let found = wanted.flatMap { $0.split(separator: ",") }.map {
-                    resource.list("tags").contains(.text($0))
-                }
-                return (key.hasSuffix("any") ? found.contains(true) : !found.contains(false)) != key.hasPrefix("not")
+    private func checkRevision(of resource: Value) throws {
+        let revision = resource.number("revision_number") ?? 0
+        for condition in conditions where condition != "*" {
+            let parts = condition.split(separator: "=")
+            guard parts.count == 2, parts[0] == "revision_number", let wanted = Int(parts[1]) else {
+                throw NeutronError.invalid("If-Match is \(condition): write revision_number=NUMBER")
             }
-            guard let value = resource[key] else { return true }
-            if value == true || value == false { return wanted.contains { $0.lowercased() == value.text } }
-            guard key == "fixed_ips" else { return value.items.contains { wanted.contains($0.text ?? "") } }
-            return Dictionary(grouping: wanted) { String($0.prefix { $0 != "=" }) }.allSatisfy { name, pairs in
-                value.items.contains { pairs.contains("\(name)=\($0.string(name))") }
+            if wanted != revision {
+                throw NeutronError(
+                    412, "RevisionNumberConstraintFailed",
+                    "\(resource.id) has revision \(revision), not \(wanted): read it again")
             }
         }
-    }
-
-    /// Lists have one page. Some clients ask for the resources behind its last one all the same.
-    private func page(_ all: [Value], of kind: Resource) -> Value {
-        [kind.plural: .array(all.filter { $0.id > query["marker"]?.first ?? "" }.map(selected))]
     }
 
     private func selected(_ resource: Value) -> Value {

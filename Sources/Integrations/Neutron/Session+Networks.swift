@@ -13,7 +13,10 @@ extension Session {
         }
     }
 
-    func settleNetwork(_ network: Value) throws {
+    func settleNetwork(_ network: Value, _ given: Value) throws {
+        if let mtu = given.number("mtu"), mtu > topology.roomInTunnels {
+            throw NeutronError.invalid("mtu \(mtu) doesn't fit into the tunnels: use up to \(topology.roomInTunnels)")
+        }
         if network["provider:network_type"] == "vlan", network.number("provider:segmentation_id") == nil {
             throw NeutronError.invalid("a vlan network needs provider:segmentation_id")
         }
@@ -56,7 +59,7 @@ extension Session {
         }
         if old == nil, given["gateway_ip"] == nil { subnet["gateway_ip"] = .text(cidr.address.advanced(by: 1)) }
         let gateway = subnet.address("gateway_ip")
-        if let gateway, !cidr.isHost(gateway) {
+        if let gateway, !cidr.mayHaveGateway(gateway) {
             throw NeutronError.invalid("gateway_ip \(gateway) is no address of \(cidr)")
         }
         if let was = old?.address("gateway_ip"), was != gateway,
@@ -153,7 +156,10 @@ extension Session {
             guard
                 let subnet = subnets.first(where: { subnet in
                     id.isEmpty ? address.flatMap { subnet.network("cidr")?.contains($0) } == true : subnet.id == id
-                }), address.flatMap({ subnet.network("cidr")?.isHost($0) }) != false
+                }),
+                address.flatMap({
+                    port.router == nil ? subnet.network("cidr")?.isHost($0) : subnet.network("cidr")?.mayHaveGateway($0)
+                }) != false
             else { throw NeutronError.invalid("\(item.words()) is in no subnet of the network") }
             if let address, taken.contains(address) {
                 throw NeutronError(409, "IpAddressAlreadyAllocated", "\(address) belongs to another port")
@@ -201,6 +207,13 @@ extension Value {
         list("allocation_pools").compactMap { pool in
             pool.address("start").flatMap { first in pool.address("end").map { DHCPRange(first, $0) } }
         }
+    }
+}
+
+extension Prefix {
+    /// The first address of an IPv6 network is that of its routers (RFC 4291 section 2.6.1), and Neutron's default.
+    fileprivate func mayHaveGateway(_ gateway: IPAddress) -> Bool {
+        isHost(gateway) || family == .ipv6 && gateway == address
     }
 }
 

@@ -13,6 +13,18 @@ extension Session {
         }
     }
 
+    /// Adds or removes some routes, and keeps the others. Both can be repeated.
+    mutating func changeRoutes(of router: Value, _ body: Value, adds: Bool) throws -> Value {
+        let given = try Resource.router.checked(body, isNew: false, isAdmin: false).list("routes")
+        var routes = router.list("routes")
+        for route in given {
+            routes.removeAll { $0["destination"] == route["destination"] && $0["nexthop"] == route["nexthop"] }
+            if adds { routes.append(route) }
+        }
+        return try update(
+            .router, router, with: Resource.router.checked(["routes": .array(routes)], isNew: false, isAdmin: false))
+    }
+
     private func strandedRoute(of router: Value) -> Value? {
         let networks = cloud.ports(ofRouter: router.id).flatMap(cloud.interfaceAddresses).map(\.network)
         return router.list("routes").first { route in

@@ -27,6 +27,7 @@ extension Session {
     }
 
     mutating func settleGroup(_ group: Value, _ old: Value?) throws {
+        if group["stateful"] == false { throw NeutronError.invalid("security groups are stateful: leave stateful out") }
         if (group["name"] == "default") != (old?["name"] == "default") {
             throw NeutronError(
                 409, "SecurityGroupDefaultAlreadyExists", "each project has one group with the name default")
@@ -44,6 +45,10 @@ extension Session {
             _ = try find(.securityGroup, remote)
         }
         let match = try Drawing.match(of: rule)
+        if rule["ethertype"] == "IPv6", [43, 44, 60].contains(match.number("protocol")) {
+            throw NeutronError.invalid(
+                "rules look behind the extension headers of IPv6: name the protocol that follows")
+        }
         for other in cloud.all(.rule, "security_group_id", group.id)
         where other["direction"] == rule["direction"] && (try? Drawing.match(of: other)) == match {
             throw NeutronError(409, "SecurityGroupRuleExists", "rule \(other.id) is the same")

@@ -11,6 +11,7 @@ struct Session {
     /// `nil` for operators.
     let project: String?
     let time: String
+    let forwarding: ForwardingPorts
 
     func sees(_ kind: Resource, _ resource: Value) -> Bool {
         if owns(resource) { return true }
@@ -41,20 +42,27 @@ struct Session {
         switch kind {
         case .securityGroup:
             derived = [
+                "shared": false, "stateful": true,
                 "security_group_rules": .array(
-                    cloud.all(.rule, "security_group_id", resource.id).map { view(.rule, $0) })
+                    cloud.all(.rule, "security_group_id", resource.id).map { view(.rule, $0) }),
             ]
         case .network:
             derived = [
                 "status": "ACTIVE", "subnets": .array(subnets(of: resource.id).map { .string($0.id) }),
                 "availability_zones": [], "availability_zone_hints": [],
-                "mtu": .integer(topology.mtu(of: Bridge(path: Drawing.path(resource.id)))),
+                "mtu": .integer(min(resource.number("mtu") ?? .max, topology.roomInTunnels)),
+                "is_default": .boolean(resource.flag("is_default")),
             ]
-        case .subnet: derived = ["service_types": []]
+        case .subnet:
+            let network = cloud[.network, resource.string("network_id")] ?? .null
+            derived = [
+                "service_types": [], "subnetpool_id": .null, "shared": .boolean(network.flag("shared")),
+                "router:external": .boolean(network.flag("router:external")),
+            ]
         case .router: derived = ["status": "ACTIVE", "availability_zones": [], "availability_zone_hints": []]
         case .port:
             let isUp =
-                topology.ports[Drawing.path(ofPort: resource)].map { $0.isEnabled && $0.attachment != .none } ?? false
+                topology.ports[Drawing.path(ofPort: resource)].map { forwarding.isActive($0, in: topology) } ?? false
             derived = [
                 "status": isUp ? "ACTIVE" : "DOWN", "extra_dhcp_opts": [], "binding:vif_details": ["port_filter": true],
                 "binding:vif_type": resource.string("binding:host_id").isEmpty ? "unbound" : "midonet",
@@ -95,7 +103,7 @@ struct Session {
         switch kind {
         case .securityGroup: try settleGroup(new, old)
         case .rule: if old == nil { try settleRule(&new) }
-        case .network: try settleNetwork(new)
+        case .network: try settleNetwork(new, given)
         case .subnet: try settleSubnet(&new, given, old)
         case .router: try settleRouter(&new, given)
         case .port: try settlePort(&new, given, old)

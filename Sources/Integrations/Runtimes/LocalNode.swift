@@ -15,14 +15,18 @@ struct LocalNode {
     }
 
     /// Waits out a restart of the node or an election, but not so long that runtimes give up.
-    func connect(_ interface: String, _ request: InterfaceRequest, seconds: Int = 5) async throws -> GuestSettings {
+    func connect(_ interface: String, _ request: InterfaceRequest, seconds: Int = 5, awaitsPort: Bool = false)
+        async throws -> GuestSettings
+    {
         let deadline = ContinuousClock.now + .seconds(seconds)
         while true {
             do {
                 let answer = try await client.call(
                     "PUT", "/v1/interfaces/\(percentEncoded(interface))", body: request.value(.api).json)
                 return try Self.settings(Value(json: answer.body))
-            } catch  where Self.isTemporary(error) && ContinuousClock.now < deadline {
+            } catch {
+                let mayPass = Self.isTemporary(error) || awaitsPort && (error as? APIRefusal)?.status == 404
+                guard mayPass, ContinuousClock.now < deadline else { throw error }
                 try await Task.sleep(for: .milliseconds(200))
             }
         }

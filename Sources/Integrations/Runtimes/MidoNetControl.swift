@@ -16,12 +16,7 @@ enum MidoNetControl {
         let node = LocalNode()
         do {
             switch (arguments.first, arguments.count) {
-            case ("--bind-port", 3):
-                var request = InterfaceRequest.blank
-                // The binding ends with its interface: the next vnet0 may be another tenant's.
-                (request.port, request.migrates, request.keep) = (arguments[1], true, 0)
-                // After a power cut, guests start before the other nodes are back.
-                _ = try await node.connect(arguments[2], request, seconds: 120)
+            case ("--bind-port", 3): try await bind(arguments[1], to: arguments[2], node)
             case ("--unbind-port", 2):
                 do {
                     for own in try await node.interfaces()
@@ -34,6 +29,19 @@ enum MidoNetControl {
             }
             return 0
         } catch { return fail(message(error), status: 1) }
+    }
+
+    private static func bind(_ port: String, to interface: String, _ node: LocalNode) async throws {
+        let nova = NovaTap(interface, port: port)
+        try nova?.removeIfUnused()
+        var request = InterfaceRequest.blank
+        request.port = port
+        request.migrates = true
+        // libvirt's binding ends with its interface: the next vnet0 may be another tenant's. Nova's names are unique,
+        // and it reboots instances without another call.
+        request.keep = nova == nil ? 0 : nil
+        // After a power cut, guests start before the other nodes are back. Neutron's port may come with its next comparison.
+        _ = try await node.connect(interface, request, seconds: 120, awaitsPort: nova != nil)
     }
 
     private static func fail(_ text: String, status: Int32) -> Int32 {

@@ -58,7 +58,7 @@ extension ManifestReader {
     /// Whether a text is meant as an underlay file rather than as a manifest, whatever its mistakes.
     package static func isUnderlay(_ text: String) -> Bool {
         guard let root = try? YAMLReader.parse(text, file: "") else { return false }
-        return root["tenants"] == nil && ["loopback", "bgp", "peers"].contains { root[$0] != nil }
+        return root["tenants"] == nil && ["loopback", "as", "peers"].contains { root[$0] != nil }
     }
 
     /// Reads a host's underlay file.

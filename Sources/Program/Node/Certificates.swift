@@ -93,7 +93,7 @@ final class Certificates: Sendable {
     /// The facts that decide on a renewal.
     ///
     /// - Parameter own: the cluster's record of this node.
-    func facts(_ own: NodeRecord, host: Host?, active: AuthorityRecord) throws -> CertificateRenewal.Facts {
+    func facts(_ own: NodeRecord, dnsNames: [String], active: AuthorityRecord) throws -> CertificateRenewal.Facts {
         let certificate = current.withLock { $0.certificate }
         var facts = CertificateRenewal.Facts(
             certificate: record, authority: active.fingerprint, authorityEnd: try end(of: active))
@@ -102,7 +102,7 @@ final class Certificates: Sendable {
         let addresses = [identity.peerAddress, identity.apiAddress]
         facts.lacksAddress =
             addresses == [own.peerAddress, own.apiAddress]
-            && !certificate.covers(Founding.names(identity.peer, own.name, addresses, host: host))
+            && !certificate.covers(Founding.names(identity.peer, own.name, addresses, dnsNames: dnsNames))
         return facts
     }
 
@@ -192,7 +192,7 @@ final class Certificates: Sendable {
             request,
             names: Founding.names(
                 PeerIdentity(cluster: cluster.id, node: node.id), node.name, [node.peerAddress, node.apiAddress],
-                host: state.topology.hosts[node.name]),
+                dnsNames: state.topology.hosts[node.name]?.dnsNames ?? []),
             from: Founding.notBefore, until: CertificateRenewal.end(after: facts, lifetime: lifetime, now: now))
     }
 

@@ -3,6 +3,7 @@ import API
 import Agent
 import Answers
 import Datapath
+import Docker
 import Encryption
 import Founding
 import Gateway
@@ -10,6 +11,7 @@ import HostSide
 import HostStack
 import Names
 import Netlink
+import OpenStack
 import Runtimes
 import Store
 import Synchronization
@@ -91,8 +93,10 @@ package final class Node: Sendable {
         responder = NodeResponder(
             context: context, follower: follower, host: host, boundary: boundary, flowState: flowState,
             gateway: gateway, keys: keys, encryption: encryption, reports: reports,
-            examiner: NodeExaminer(context, keys))
-        server = APIServer(responder, tls: try context.certificates.apiContext(context.replica.timeOfDay))
+            examiner: NodeExaminer(context, keys), openStack: OpenStackService(context))
+        server = APIServer(
+            responder, foreign: [DockerAPI(responder), NeutronAPI(responder), KeystoneAPI(context.replica)],
+            tls: try context.certificates.apiContext(context.replica.timeOfDay))
         services = [
             follower, keys, encryption, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
             peers, try MonitorService(context, flowState, peers), MonitorPortService(context, flowState, peers),
@@ -101,7 +105,7 @@ package final class Node: Sendable {
             gateway, machines, ArrivalService(context), CollectorService(context), host, exporter,
             try Housekeeping(context, flowState, server), RemovalWatch(context),
             CaptureService(context: context), TrialService(context, responder), ExpectationWatch(context, reports),
-            AddressService(context), AddressWatch(context),
+            AddressService(context), AddressWatch(context), responder.openStack,
         ]
         context.events.subscribe(services)
     }
@@ -164,5 +168,5 @@ package final class Node: Sendable {
 }
 
 extension NameForwarder: NodeService {
-    func handle(_ event: NodeEvent) { if case .nameAsked(let question) = event { ask(question) } }
+    func handle(_ event: NodeEvent) { if case .asked(.name(let question)) = event { ask(question) } }
 }

@@ -88,7 +88,7 @@ final class NodeContext: Sendable {
             boundary: try HostBoundary(file: configuration.directory.interfacesFile),
             encryptedPort: ESP.port(forPeerPort: try listeningAddress(for: identity.peerAddress).port),
             logRule: { rules.write($0) },
-            forwardQuestion: { events.post(.nameAsked($0)) }, onPortsWanted: { events.post(.portsWanted) },
+            forwardQuestion: { events.post(.asked($0)) }, onPortsWanted: { events.post(.portsWanted) },
             onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
         replica.onStart { events.post(.clusterChanged) }
         replica.observe { changes in

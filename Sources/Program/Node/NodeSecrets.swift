@@ -3,6 +3,7 @@ import API
 import Answers
 import Consensus
 import Founding
+import Neutron
 import Store
 import TLS
 import Topology
@@ -41,6 +42,11 @@ package struct NodeSecrets {
         if case let ports = uplinks.filter({ $0.uplink?.snippet != nil }).map(\.path), !ports.isEmpty {
             secrets.append(
                 SecretAnswer("the snippets of \(Self.list(ports))", remedy: "replace the secrets that they contain"))
+        }
+        if DriverSettings(state.topology)?.nova != nil {
+            secrets.append(
+                SecretAnswer(
+                    "the secret of Nova's metadata service", remedy: "set a new one in Nova and in Neutron's driver"))
         }
         secrets.append(SecretAnswer("the secret of the connection state", remedy: "the cluster replaces it by itself"))
         return secrets

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Simulation
+import Agent
 import Synchronization
 import Topology
 
@@ -59,8 +59,8 @@ enum NodeEvent: Sendable {
     case portsWanted
     /// A packet thread noted the MAC of a machine, or its arrival.
     case machineSeen
-    /// A machine asked a DNS question that other servers have to answer.
-    case nameAsked(NameQuestion)
+    /// A machine asked for a name or for metadata that another server has.
+    case asked(ForwardedQuestion)
     /// A port of this host stopped carrying the traffic of its segment.
     case stoppedCarrying(PortPath)
 }

@@ -9,6 +9,14 @@ package enum Cryptography {
         return digest
     }
 
+    /// HMAC with SHA-256 (RFC 2104).
+    package static func hmac(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
+        var digest = [UInt8](repeating: 0, count: Int(SHA256_DIGEST_LENGTH))
+        precondition(
+            HMAC(sha256Method, key, Int32(key.count), bytes, bytes.count, &digest, nil) != nil, "OpenSSL has no HMAC")
+        return digest
+    }
+
     /// Looking it up takes longer than hashing a key. Safe on all threads: it never changes, and is never freed.
     private nonisolated(unsafe) static let sha256Method = EVP_MD_fetch(nil, "SHA256", nil)
 

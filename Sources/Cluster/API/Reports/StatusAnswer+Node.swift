@@ -55,3 +55,8 @@ extension StatusAnswer {
         }
     }
 }
+
+extension NodeInterface {
+    /// The status of a host's node; `nil` if it doesn't answer.
+    package func status(of host: String) async -> StatusAnswer? { try? await Questions.status.ask(self, host: host) }
+}

@@ -34,7 +34,7 @@ package struct BridgeResponders: Sendable {
     ) {
         ownMACs = ["dhcp", "ra"].map { Port.derivedMAC(of: "\($0) \(bridge.path)") }
         metadataMAC = hasMetadata ? ownMACs[0] : nil
-        let bridge = hasMetadata && routers.isEmpty ? bridge.withRouteToMetadata : bridge
+        let bridge = hasMetadata && routers.isEmpty || bridge.relaysMetadata ? bridge.withRouteToMetadata : bridge
         for host in bridge.dhcp.flatMap(\.hosts) {
             guard let name = host.name?.lowercased() else { continue }
             self.hosts[name, default: []].append(host.address)
@@ -65,9 +65,11 @@ package struct BridgeResponders: Sendable {
 
 extension Bridge {
     /// Machines without a default route get one to the metadata service, on their link (RFC 3442).
+    /// So do all of OpenStack's, whose subnets name a gateway even if there is no router.
     fileprivate var withRouteToMetadata: Bridge {
         var bridge = self
-        for (place, subnet) in dhcp.enumerated() where subnet.router == nil && subnet.subnet.family == .ipv4 {
+        for (place, subnet) in dhcp.enumerated()
+        where (subnet.router == nil || relaysMetadata) && subnet.subnet.family == .ipv4 {
             bridge.dhcp[place].routes.append(DHCPRoute(Prefix(Metadata.address), via: Prefix.all(.ipv4).address))
         }
         return bridge

@@ -12,7 +12,7 @@ package struct BridgeClient: Sendable, Hashable {
     package var port: Tag
     var mac: MACAddress
     var serverMAC: MACAddress
-    var address: IPAddress
+    package var address: IPAddress
     var serverAddress: IPAddress
     /// The machine's UDP or TCP port.
     var sourcePort: UInt16

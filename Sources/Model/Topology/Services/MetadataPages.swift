@@ -14,28 +14,15 @@ package struct MetadataPages {
         hostname = metadata.hostname ?? ""
     }
 
-    /// The HTTP response to the head of a request.
-    package func response(to head: [UInt8]) -> [UInt8] {
-        let lines = String(decoding: head, as: UTF8.self).split(whereSeparator: \.isNewline)
-        let words = lines.first?.split(separator: " ") ?? []
-        guard words.count == 3, words[1].hasPrefix("/") else { return Self.head("400 Bad Request") }
-        // A proxy in the machine would hand the pages to its clients.
-        let isProxied = lines.map { $0.lowercased() }.contains { line in
-            ["x-forwarded-for:", "forwarded:", "via:"].contains(where: line.hasPrefix)
-        }
-        if isProxied { return Self.head("403 Forbidden") }
+    package func response(to request: MetadataRequest) -> [UInt8] {
+        if let refusal = request.refusal { return refusal }
         // EC2's clients ask for a token by PUT, and do without one after a 404.
-        guard let page = page(words[1].prefix { $0 != "?" }.split(separator: "/")) else {
-            return Self.head("404 Not Found")
+        guard let page = page(request.target.prefix { $0 != "?" }.split(separator: "/")) else {
+            return MetadataRequest.head("404 Not Found")
         }
-        let found = Self.head("200 OK", length: page.utf8.count)
-        return words[0] == "GET" ? found + page.utf8 : words[0] == "HEAD" ? found : Self.head("501 Not Implemented")
-    }
-
-    private static func head(_ status: String, length: Int = 0) -> [UInt8] {
-        Array(
-            "HTTP/1.1 \(status)\r\nContent-Type: text/plain\r\nContent-Length: \(length)\r\nConnection: close\r\n\r\n"
-                .utf8)
+        let found = MetadataRequest.head("200 OK", length: page.utf8.count)
+        return request.method == "GET"
+            ? found + page.utf8 : request.method == "HEAD" ? found : MetadataRequest.head("501 Not Implemented")
     }
 
     private func page(_ path: [Substring]) -> String? {

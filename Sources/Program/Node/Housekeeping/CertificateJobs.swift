@@ -87,7 +87,8 @@ final class CertificateJobs: Sendable {
         guard context.clocks.isSettled, let record = state.nodes[replica.id], let active = state.activeAuthority,
             certificates.trusts(active.fingerprint)
         else { return }
-        let facts = try certificates.facts(record, host: state.topology.hosts[record.name], active: active)
+        let facts = try certificates.facts(
+            record, dnsNames: state.topology.hosts[record.name]?.dnsNames ?? [], active: active)
         let now = Moment(time: replica.timeOfDay.now)
         guard case .renew(let reason) = renewal.withLock({ $0.next(facts, now: now) }) else { return }
         let isInstalled = try await certificates.renew { try await sign($0, record, state) }

@@ -64,6 +64,8 @@ enum PeerMethod: UInt8 {
     case encryptionStep = 91
     /// Whether the host can switch: JSON of `TunnelDemand` -> empty, or JSON of `EncryptionObstacle`.
     case tryEncryption = 92
+    /// Neutron's driver has compared its resources: the problem, or empty -> empty.
+    case compared = 100
 }
 
 extension NodeResponder {
@@ -95,6 +97,9 @@ extension NodeResponder {
         case .transfer:
             var reader = ByteReader(bytes)
             try await replica.transfer(to: NodeID(try reader.number()))
+            return []
+        case .compared:
+            openStack.compared(problem: String(decoding: bytes, as: UTF8.self))
             return []
         case .tool: return try await Questions.answer(forwarded: bytes, on: reports)
         case .digests:

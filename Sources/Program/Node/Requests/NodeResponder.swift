@@ -4,7 +4,6 @@ import Agent
 import Answers
 import Consensus
 import Diagnosis
-import Docker
 import Endpoints
 import Fields
 import Founding
@@ -29,6 +28,7 @@ struct NodeResponder: NodeInterface {
     let encryption: EncryptionSwitch
     let reports: any ReportSource
     let examiner: NodeExaminer
+    let openStack: OpenStackService
 
     var replica: Replica { context.replica }
     var certificates: Certificates { context.certificates }
@@ -43,7 +43,6 @@ struct NodeResponder: NodeInterface {
     func takenPorts(_ transport: PublishedPort.Transport) async throws -> [PublishedPort] {
         try await host.takenPorts(transport)
     }
-    func answerDocker(_ call: String, _ body: Value) async -> Value? { await DockerDriver(self).answer(call, body) }
 
     func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem] {
         await encryption.problems(of: hosts)

@@ -9,7 +9,7 @@ import Topology
 import Wire
 
 /// Checks members of pools, on an event loop whose thread is in a network namespace next to them.
-struct MemberCheck {
+struct HealthCheck {
     let loop: any EventLoop
     let monitor: HealthMonitor
     /// Context for HTTPS. It accepts any certificate of a member.
@@ -40,7 +40,7 @@ struct MemberCheck {
             case .ping: channel = echo(address, answer)
             }
         } catch { channel = loop.makeFailedFuture(error) }
-        channel.whenFailure { answer.put(MemberCheck.result(of: $0)) }
+        channel.whenFailure { answer.put(HealthCheck.result(of: $0)) }
         return promise.futureResult.always { _ in
             timer.cancel()
             channel.whenSuccess { $0.close(mode: .all, promise: nil) }
@@ -101,7 +101,7 @@ struct MemberCheck {
         let (target, socket): (SocketAddress, Int32)
         do {
             target = try SocketAddress(ipAddress: address.description, port: 0)
-            socket = try MemberCheck.rawSocket(target, isV6: isV6)
+            socket = try HealthCheck.rawSocket(target, isV6: isV6)
         } catch { return loop.makeFailedFuture(error) }
         return DatagramBootstrap(group: loop)
             .channelInitializer { channel in
@@ -183,7 +183,7 @@ private final class FailureHandler: ChannelInboundHandler {
     private let answer: ResultPromise
     init(_ answer: ResultPromise) { self.answer = answer }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        answer.put(MemberCheck.result(of: error))
+        answer.put(HealthCheck.result(of: error))
         context.close(promise: nil)
     }
 }
@@ -205,7 +205,7 @@ private final class DatagramHandler: ChannelInboundHandler {
         context.fireChannelInactive()
     }
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        answer.put(MemberCheck.result(of: error))
+        answer.put(HealthCheck.result(of: error))
         context.close(promise: nil)
     }
 }
@@ -244,7 +244,7 @@ private final class RequestHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        answer.put(MemberCheck.result(of: error))
+        answer.put(HealthCheck.result(of: error))
         context.close(promise: nil)
     }
 

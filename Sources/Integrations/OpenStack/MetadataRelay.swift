@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Client
+import NIOHTTP1
+import Neutron
+import Simulation
+import Store
+import Synchronization
+import TLS
+import Topology
+import Wire
+
+/// Passes requests for metadata on to Nova, in the name of the instance whose port they came by. Of the machine's own
+/// bytes only method, target and body go along.
+package final class MetadataRelay: Sendable {
+    private let replica: Replica
+    /// Requests under way, by port.
+    private let open = Mutex<[PortPath: Int]>([:])
+
+    private static let mostOfPort = 4
+    private static let mostPorts = 256
+    private static let timeoutSeconds: Int64 = 30
+
+    package init(_ replica: Replica) { self.replica = replica }
+
+    /// The HTTP response for the machine.
+    package func answer(_ question: PageQuestion, of port: PortPath) async -> [UInt8] {
+        let topology = replica.state.topology
+        guard let nova = DriverSettings(topology)?.nova, let instance = Instance(at: port, in: topology),
+            ["GET", "POST"].contains(question.request.method)
+        else { return MetadataRequest.head("404 Not Found") }
+        guard admit(port) else { return MetadataRequest.head("503 Service Unavailable") }
+        defer { open.withLock { $0[port] = $0[port].flatMap { $0 > 1 ? $0 - 1 : nil } } }
+        do {
+            let response = try await Self.fetch(question, of: instance, from: nova)
+            report(response.status == 403 ? "refuses the signature of requests" : nil)
+            guard response.body.count <= PageQuestion.longestPage else {
+                return MetadataRequest.head("502 Bad Gateway")
+            }
+            return MetadataRequest.head(
+                "\(response.status) \(HTTPResponseStatus(statusCode: response.status).reasonPhrase)",
+                type: response.headers["content-type"] ?? "text/plain", length: response.body.count) + response.body
+        } catch {
+            report("fails (\(error))")
+            return MetadataRequest.head("502 Bad Gateway")
+        }
+    }
+
+    private func admit(_ port: PortPath) -> Bool {
+        open.withLock { open in
+            guard open[port].map({ $0 < Self.mostOfPort }) ?? (open.count < Self.mostPorts) else { return false }
+            open[port, default: 0] += 1
+            return true
+        }
+    }
+
+    private func report(_ problem: String?) {
+        let remedy = "compare metadata_url and metadata_secret of Neutron's driver with Nova's settings"
+        replica.alarms.set(.metadata, problem.map { Alarm(.metadata, "Nova's metadata service \($0)", remedy: remedy) })
+    }
+
+    private static func fetch(_ question: PageQuestion, of instance: Instance, from nova: DriverSettings.Nova)
+        async throws -> APIClient.Response
+    {
+        var target = APIClient.Target.plain(host: nova.host, port: nova.port)
+        if let pem = nova.authorities {
+            let context = try TLSContext(
+                identity: nil, authorities: Certificate.all(pem: pem), verification: .required, oldest: .tls12)
+            target = .tls(host: nova.host, port: nova.port, context, name: nova.host)
+        }
+        let signature = Cryptography.hmac(Array(instance.id.utf8), key: Array(nova.secret.utf8))
+        let fields = [
+            ("X-Instance-ID", instance.id), ("X-Instance-ID-Signature", hexadecimal(signature)),
+            ("X-Tenant-ID", instance.project), ("X-Forwarded-For", "\(question.client.address)"),
+        ]
+        let request = question.request
+        return try await APIClient(target, timeoutSeconds: timeoutSeconds)
+            .send(request.method, request.target, headers: fields, body: request.body, type: "application/octet-stream")
+    }
+}
