@@ -1,22 +1,14 @@
 #!/usr/bin/python3
-"""OpenStack's client and tempest against a node, and against a neutron-server with the driver.   openstack.py BINARY [node | server]"""
+"""OpenStack's client and tempest against a node, and against Neutron with the driver.   openstack.py BINARY [node | debian12 | debian13 | pypi]"""
 import json
 import re
 import sys
+import time
 
-from rack import INSTALL, boot, check, documented, each, finish, found, prepare, refused, wait_for
+from cloud import OUTSIDE, Cloud, newest_neutron, show_logs_on_failure
+from rack import HERE, INSTALL, boot, check, documented, each, finish, found, output, prepare, refused, wait_for
 
 SUITES = "networks ports routers floating_ips security_groups".split()
-OUTSIDE = "tenants: { provider: { bridges: { outside: { subnet: 203.0.113.0/24 } } } }"
-KEYSTONE = "export OS_AUTH_URL=http://127.0.0.1:5000/v3 OS_USERNAME=admin OS_PASSWORD=admin OS_PROJECT_NAME=admin OS_{USER,PROJECT}_DOMAIN_ID=default"
-
-
-def openstack(command):
-    return n1.run(f". /srv/openrc; openstack {command}")
-
-
-def create(kind, options):
-    return json.loads(openstack(f"{kind} create {options} -f json"))
 
 
 def pings(host, address, machine=""):
@@ -31,10 +23,15 @@ def traffic(way):
     openstack("router add subnet gw web4")
     one, two = json.loads(openstack("port show vm1 -f json")), create("port", "vm2 --network web --host n2")
     check(f"{way}: a port is bound as midonet", two["binding_vif_type"] == "midonet")
+    check(f"{way}: and is down without its machine", two["status"] == "DOWN")
     for host, port in (n1, one), (n2, two):
         host.run(f"""ip netns add vm; ip link add tap0 type veth peer name eth0 address {port['mac_address']} netns vm; ip -n vm link set eth0 up
             ip -n vm address add {port['fixed_ips'][0]['ip_address']}/24 dev eth0; ip -n vm route add default via 10.0.1.1
             mm-ctl --bind-port {port['id']} tap0""")
+    for link, status in ("up", "ACTIVE"), ("down", "DOWN"), ("up", "ACTIVE"):
+        n2.run(f"ip -n vm link set eth0 {link}")
+        check(f"{way}: {status} with its link {link}", wait_for(lambda: cloud.show("port", "vm2")["status"] == status, 30, status))
+    check(f"{way}: ports of routers are active", set(openstack("port list --router gw -f value -c Status").split()) == {"ACTIVE"})
     offer = n1.run(f"selvage trace openstack.neutron/{one['network_id']}/{one['id']} dhcp")
     check(f"{way}: DHCP offers the port's address", one["fixed_ips"][0]["ip_address"] in offer)
     check(f"{way}: members of the default group reach each other", pings(n1, two["fixed_ips"][0]["ip_address"], "vm"))
@@ -49,9 +46,23 @@ def traffic(way):
     n2.run("selvage attach provider/outside --address 203.0.113.254")
     wait_for(lambda: pings(n1, "203.0.113.254", "vm"), 20, "the new address")
     refused(f"{way}: and again when the rule is gone", "100% packet loss", 1, lambda: pings(n2, floating))
+    shared_address(way, one["security_group_ids"][0])
     tagged = create("network", "tagged --provider-network-type vlan --provider-physical-network provider/outside --provider-segment 7")
     check(f"{way}: a network is a VLAN of a bridge", json.loads(n1.run(f"selvage get port provider/outside/{tagged['id']} --json"))["vlan"] == 7)
     return public["id"]
+
+
+def shared_address(way, group):
+    """A port without a machine reserves an address, which moves between two machines as with keepalived."""
+    create("port", "vip --network web --fixed-ip ip-address=10.0.1.251")
+    create("security group rule", f"{group} --protocol icmp")
+    floating = create("floating ip", "public --port vip")["floating_ip_address"]
+    for holder, name, neighbor in (n1, "vm1", n2), (n2, "vm2", n1):
+        openstack(f"port set {name} --allowed-address ip-address=10.0.1.251")
+        holder.run("""ip -n vm route replace default via 10.0.1.1; ip -n vm address add 10.0.1.251/24 dev eth0
+            ip netns exec vm /opt/busybox arping -U -c 2 -I eth0 10.0.1.251 || true""")
+        check(f"{way}: a shared address and its floating one lead to {name}", pings(neighbor, "10.0.1.251", "vm") and pings(n2, floating))
+        holder.run("ip -n vm address delete 10.0.1.251/24 dev eth0")
 
 
 def objects():
@@ -71,39 +82,89 @@ def tempest(way, public, suites):
 def node():
     lines = documented("openstack.md", "sh")
     n1.run(f"{lines}\nexport -p | grep ' OS_' >/srv/openrc; systemd-run /opt/tests/token-proxy")
+    check("node: the client logs in with a key", cloud.show("network", "web"))
+    check("node: a network has a smaller MTU", create("network", "small --mtu 1300")["mtu"] == 1300)
+    check("node: a filter finds a part of an address", openstack("port list --fixed-ip ip-substring=10.0.1 -f value -c Name") == "vm1")
     tempest("node", traffic("node"), SUITES + ["allowed_address_pair", "networks_negative", "routers_negative", "floating_ips_negative"])
+    for verb, count in ("add", 1), ("remove", 0):
+        openstack(f"router {verb} route gw --route destination=10.9.0.0/16,gateway=10.0.1.9")
+        check(f"node: router {verb} route", len(cloud.show("router", "gw")["routes"]) == count)
 
 
-def server():
-    key = n1.run(f"echo {KEYSTONE} >/srv/openrc; selvage cluster keys create neutron --role operator")
-    n1.run(f"{INSTALL} /opt/deb/python3-* </dev/null; cp /var/lib/selvage/authorities.pem /etc/neutron; cat >/srv/ml2.ini", documented("openstack.md", "ini").replace("KEY", key))
-    # Neutron's migrations don't run on SQLite.
-    n1.run("python3 -; systemd-run -u neutron neutron-server --config-file /srv/neutron.conf --config-file /srv/ml2.ini", """if True:
-        import neutron.common.config, sqlalchemy
-        neutron.common.config.register_common_config_options()
-        from neutron.db.migration.models import head
-        head.get_metadata().create_all(sqlalchemy.create_engine("sqlite:////srv/neutron.db"))""")
-    wait_for(lambda: n1.run("curl -s 127.0.0.1:9696"), 120, "neutron-server")
+def settings(way):
+    """Each takes effect, or is refused with its reason."""
+    group = create("security group", "office")["id"]
+    for kind, options, reason in [
+        ("network", "big --mtu 500", "Selvage carries"),
+        ("subnet", "far --network web --subnet-range 198.18.0.8/29 --gateway 198.18.9.1", "gateway within"),
+        ("port", "boot --network web --extra-dhcp-option name=bootfile-name,value=x", "DHCP options"),
+        ("security group", "loose --stateless", "are stateful"),
+        ("security group rule", f"{group} --remote-address-group {create('address group', 'office')['id']}", "a rule for each network"),
+        ("security group rule", f"{group} --protocol ipv6-frag --ethertype IPv6", "extension headers"),
+        ("security group rule", f"{group} --protocol dccp --dst-port 5", "no ports of"),
+    ]:
+        refused(f"{way}: {kind} is refused: {reason}", reason, 1, lambda: create(kind, options))
+    small = create("network", "small --mtu 1300")["id"]
+    create("subnet", "small --network small --subnet-range 10.1.0.0/16")
+    dhcp = json.loads(n1.run(f"selvage get bridge openstack.neutron/{small} --json"))["dhcp"][0]
+    check(f"{way}: DHCP has the network's MTU and the default name server", (dhcp["mtu"], dhcp["dns"]) == (1300, ["192.0.2.53"]))
+    check(f"{way}: no port is bound on a host without a node", create("port", "lost --network web --host n9")["binding_vif_type"] == "binding_failed")
+
+
+def periodic(signal):
+    n1.run(f"systemctl kill -s {signal} neutron-periodic")
+
+
+def alarms():
+    return [alarm["kind"] for alarm in json.loads(n2.run("curl -s --unix-socket /run/selvage.sock localhost/v1/node/status"))["alarms"]]
+
+
+def burst(way):
+    """Without comparisons, which would repair a loss."""
+    network, token = cloud.show("network", "small")["id"], openstack("token issue -f value -c id")
+    check(f"{way}: no alarm while comparisons succeed", wait_for(lambda: "neutron" not in alarms(), 60, "a comparison"))
+    periodic("STOP")
+    began = time.monotonic()
+    made = {f"openstack.neutron/{network}/{port}" for port in n1.run(f"/opt/tests/burst {token} {network} 32 1000", timeout=1500).split()}
+    check(f"{way}: 32 workers make 1000 ports in {time.monotonic() - began:.0f} s, and all arrive", len(made & set(objects())) == 1000)
+    check(f"{way}: an alarm without comparisons", wait_for(lambda: "neutron" in alarms(), 60, "the alarm"))
+    periodic("CONT")
+    check(f"{way}: which ends with the next", wait_for(lambda: "neutron" not in alarms(), 90, "the end of the alarm"))
+
+
+def server(name):
+    way = f"Neutron {cloud.start_neutron(newest if name == 'pypi' else '/usr')}"
     for command in re.findall(r"^openstack (.*)", documented("openstack.md", "sh"), re.MULTILINE):
         openstack(command)
-    tempest("server", traffic("server"), SUITES)
-    trouble = n1.run("journalctl -u neutron -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")
-    check(f"server: the cluster followed every change {trouble}", not trouble)
-    refused("server: a refusal reaches the user", "", 1, lambda: create("network", "bad --provider-network-type flat --provider-physical-network no/bridge"))
-    rule = f"{create('security group', 'office')['id']} --remote-address-group {create('address group', 'office')['id']}"
-    refused("server: so does that of an address group", "a rule for each network", 1, lambda: create("security group rule", rule))
+    tempest(way, traffic(way), SUITES)
+    trouble = n1.run("journalctl -u 'neutron*' -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")
+    check(f"{way}: the cluster followed every change {trouble}", not trouble)
+    settings(way)
+    rule = create("security group rule", "office --protocol tcp --dst-port 22")["id"]
+    assert rule in n1.run("selvage get security-groups --json")
     each(lambda host: host.run("systemctl stop selvage"), hosts)
-    late = create("network", "late")["id"]
+    openstack(f"security group rule delete {rule}")
+    late = create("port", "late --network web")["id"]
     each(lambda host: host.run("systemctl start selvage"), hosts)
-    check("server: a change made while the cluster was away arrives", wait_for(lambda: f"openstack.neutron/{late}" in objects(), 90, "the bridge"))
+    n2.run(f"mm-ctl --bind-port {late} tap{late[:11]}", timeout=150)
+    check(f"{way}: mm-ctl waits for a port that was made while the cluster was away", f"tap{late[:11]}" in n2.run("selvage get ports"))
+    check(f"{way}: a rule that was deleted then is closed", wait_for(lambda: rule not in n1.run("selvage get security-groups --json"), 60, "the end"))
+    if name == "pypi":
+        burst(way)
 
 
-prepare("openstack", "plain")
-n1, n2 = hosts = boot("openstack", 1) + boot("plain", 1, first=2)
-n1.run("/opt/tests/keystone", timeout=300)
-for way in sys.argv[2:] or ["node", "server"]:
+WAYS = {"node": "cloud", "debian12": "openstack", "debian13": "cloud", "pypi": "openstack"}
+ways = sys.argv[2:] or list(WAYS)
+newest = "pypi" in ways and newest_neutron()
+prepare("plain", *map(WAYS.get, ways))
+shared = [f"--bind-ro={output(f'{HERE}/root', 'plain')}/bin/busybox:/opt/busybox", *([f"--bind-ro={newest}"] if newest else [])]
+for way in ways:
+    n1, n2 = hosts = boot(WAYS[way], 1, options=shared) + boot("plain", 1, 2, shared)
+    show_logs_on_failure(hosts)
     each(lambda host: host.run(f"{INSTALL} /opt/deb/selvage_*"), hosts)
     found(hosts, network=OUTSIDE)
-    {"node": node, "server": server}[way]()
-    each(lambda host: host.run("apt-get purge -qy selvage; ip link delete tap0; ip netns delete vm; pkill -x token-proxy || true"), hosts)
+    cloud = Cloud(n1)
+    openstack, create = cloud.openstack, cloud.create
+    node() if way == "node" else server(way)
+    each(lambda host: host.destroy(), hosts)
 finish()

@@ -71,12 +71,12 @@ def prepare(*roots):
     output(f"{servers.ROOT}/Packaging/deb", BINARY, os.environ["SELVAGE_ISOLATED"] + "/deb")
 
 
-def boot(root, count, first=1):
+def boot(root, count, first=1, options=()):
     """Servers at 192.0.2.FIRST and on, with the packages in /opt/deb and these tests in /opt/tests."""
     shared = [f"--bind-ro={os.environ['SELVAGE_ISOLATED']}/deb:/opt/deb", f"--bind-ro={HERE}:/opt/tests", "--resolv-conf=off"]
     # Overlays don't stack.
     shared += [f"--tmpfs={path}" for path in ("/var/lib/containers", "/var/lib/docker", "/var/lib/containerd")]
-    return each(lambda n: servers.Server(BINARY, f"192.0.2.{n}", output(f"{HERE}/root", root), [*shared, f"--hostname=n{n}"]),
+    return each(lambda n: servers.Server(BINARY, f"192.0.2.{n}", output(f"{HERE}/root", root), [*shared, *options, f"--hostname=n{n}"]),
                 range(first, first + count))
 
 
