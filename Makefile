@@ -23,8 +23,9 @@ DEPTH ?=
 WRITES ?= 2000
 # Seeds of mishaps: three fixed ones, or at full depth new ones, enough for each kind to come alone.
 MISHAPS ?= $(if $(DEPTH),$(shell seq $(FROM) $$(($(FROM) + 23))),2 5 17)
-FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-x86_64.a) \
-	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/x86_64-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
+MACHINE := $(shell uname -m)
+FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-$(MACHINE).a) \
+	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/$(MACHINE)-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
 RELEASED = $(shell awk '/^[0-9]/ { print $$1 }' RELEASES)
 LAB ?= cluster-examples/two-tenants.yaml
 
@@ -51,7 +52,7 @@ tests: setup-build
 
 # By itself, `swift test` builds all again, with flags of its own. As root of a user namespace where we are not root anyway: the
 # conformance suite makes network namespaces.
-unit: tests          ## the tests of the rooms; ONLY=NAME for some. While you work, CONFIG=debug is built again sooner
+unit: tests          ## the unit tests; ONLY=NAME for some. While you work, CONFIG=debug is built again sooner
 	$(if $(filter 0,$(shell id -u)),,unshare --user --map-root-user )$(if $(DEPTH),env SELVAGE_FRAME_SCENES=5000 SELVAGE_TOPOLOGIES=1000 SELVAGE_REQUESTS=100000 )swift test -c $(CONFIG) --skip-build$(if $(ONLY), --filter $(ONLY))
 
 reference:           ## write the tables of docs/manifest.md and docs/counters.md from the declarations
@@ -60,6 +61,7 @@ reference:           ## write the tables of docs/manifest.md and docs/counters.m
 lint:                ## formatting and file rules; shellcheck, ruff and mypy for scripts
 	@.ci/setup lint
 	.ci/lint-scripts
+	.ci/lint-layers
 	swift format lint --strict --recursive --parallel --configuration .swift-format Package.swift Sources Tests
 	@! find Sources Tests -name '*.swift' | xargs awk 'FNR == 1 && !/SPDX/ { print FILENAME ": its first line must name the license" }' | grep .
 	@find Sources -name '*.swift' | xargs awk '/^ *(package|public) (final |indirect )?(struct|enum|class|protocol) / && above !~ /^ *\/\/\// \
@@ -127,6 +129,7 @@ mishaps: build setup-test    ## labs whose hosts, cables, clocks and disks fail 
 
 package: build setup-test    ## the Debian package in containers: install, plugins, purge
 	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Integrations/cloud_calls.py $(abspath $(BIN))
 
 upgrade: build setup-test    ## hosts of each release, built from history, that are upgraded under load. The kernel's engine needs root
 	Tests/Cluster/upgrades.sh $(abspath $(BIN)) $(RELEASED)
@@ -141,7 +144,7 @@ operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard
 integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
 	@.ci/setup integrations
 	lintian --allow-root .build/deb/*.deb
-	for part in $(or $(PART),podman cri docker compose libvirt lxd openstack together firstday); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
+	for part in $(or $(PART),podman cri docker compose libvirt lxd openstack instances terraform together firstday); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
 	$(if $(PART),,for version in $(RELEASED); do old=$$(Tests/Cluster/build-release $$version) && \
 		/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$old" || exit; done)
 
