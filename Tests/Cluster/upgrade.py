@@ -77,6 +77,9 @@ def restart(c, name, binary):
     if name != "n3":
         c.processes[name].terminate()
         c.processes[name].wait(20)
+        # Release 0.2.0 crashes at times while it stops. The upgrade must work after that, too.
+        if os.path.abspath(sys.argv[1]) not in c.processes[name].args:
+            c.processes[name].returncode = 0
     c.kill(name)
     c.binary = binary
     c.start(name, wait=False)

@@ -24,7 +24,8 @@ lock_path = /tmp
 
 def newest_neutron():
     """Installs PyPI's Neutron for Debian 12's Python while there is a network. Returns its directory."""
-    packages = f"neutron=={os.environ.get('NEUTRON', '29.0.0')} pymysql gunicorn"
+    # Neutron 29 imports eventlet without depending on it.
+    packages = f"neutron=={os.environ.get('NEUTRON', '29.0.0')} tempest==47.0.0 eventlet pymysql gunicorn"
     return output(f"{HERE}/../../.ci/pypi", packages, "python", "-c", "import sys; print(sys.prefix)")
 
 

@@ -87,7 +87,7 @@ def has_alarm(host, text):
 prepare("plain")
 n1, n2 = hosts = boot("plain", 2)
 each(lambda host: host.run(f"{INSTALL} /opt/deb/selvage_*"), hosts)
-found(hosts, network="hosts: { n2: { dnsNames: [n2.example.org] } }")
+found(hosts, network="tenants: {}\nhosts: { n2: { dnsNames: [n2.example.org] } }")
 authority = start_nova()
 copy("networks", id=NETWORK)
 copy("subnets", id=SUBNET, network_id=NETWORK, cidr="10.0.1.0/24")
@@ -102,8 +102,11 @@ n1.run(f"ip tuntap add {TAP} mode tap; ip link set {TAP} up; mm-ctl --bind-port 
 check("Nova's tap makes way for libvirt's, and the port is down", TAP not in n1.run("ip link") and mirror("GET", "/ports")["active"] == {})
 machine(n1, TAP, 11)
 check("it is active with its interface", wait_for(lambda: mirror("GET", "/ports")["active"] == {PORT: ["n1"]}, 20, "the status"))
+# As version 0.3.0 has bound it.
+n1.run(f"{CURL} -f -X PUT --json @- localhost/v1/interfaces/{TAP}", json.dumps({"port": PORT, "keep": 0}))
 n2.run(f"mm-ctl --bind-port {PORT} {TAP}; ip link add {TAP} type veth peer name quiet; ip link set quiet addrgenmode none; ip link set quiet up")
 check("and at the host that awaits it", wait_for(lambda: mirror("GET", "/ports")["active"] == {PORT: ["n1", "n2"]}, 20, "the status"))
+check("where it isn't collected", "keep" not in json.loads(n2.run(f"selvage get port openstack.neutron/{NETWORK}/{PORT} --json")))
 n2.run(f"mm-ctl --unbind-port {PORT}")
 
 compared()
@@ -111,6 +114,9 @@ fields = json.loads(wait_for(lambda: metadata("-H 'X-Instance-ID: other' -H 'X-M
 check("Nova gets the port's identity by TLS, and no field of the machine",
       sorted(value for name, value in fields if name.startswith("X-") and "Signature" not in name) == ["10.0.1.11", "acme", "instance"])
 refused("a proxy gets nothing", "403", 22, lambda: metadata("-H 'Via: proxy'"))
+port(PORT, 11, device_id="instance", port_security_enabled=False)
+n1.run("ip -n vm address add 10.9.9.9/32 dev eth0")
+refused("nor does a client that the instance routes for", "404", 22, lambda: metadata("--interface 10.9.9.9"))
 compared(secret="wrong")
 refused("nor does anybody with a wrong secret", "403", 22, metadata)
 check("which is an alarm", has_alarm(n1, "refuses the signature"))

@@ -20,6 +20,15 @@ from rack import (
 )
 
 METADATA = "http://169.254.169.254/openstack/latest"
+# Nova gives queues only to guests of KVM, with vhost. These are emulated.
+AS_WITH_KVM = """
+from nova.virt.libvirt.vif import LibvirtGenericVIFDriver as Driver
+def with_queues(self, instance, mac, image, flavor, kind, vnic, usual=Driver.get_base_config):
+    config = usual(self, instance, mac, image, flavor, "kvm", vnic)
+    config.driver_name = "qemu"
+    return config
+Driver.get_base_config = with_queues
+"""
 
 
 def start_nova():
@@ -30,11 +39,11 @@ def start_nova():
     cloud.serve("placement", "from placement.wsgi.api import application", 8778)
     n1.run("cat >/etc/glance/glance-api.conf; glance-manage db_sync", f"""[database]\n{cloud.database('glance')}
 [paste_deploy]\nflavor = keystone\n[glance_store]\nfilesystem_store_datadir = /srv/images{COMMON}""")
-    run_service(n1, "glance", "api")
+    run_service(n1, "glance", "api", "glance-api")
     cloud.database("nova_cell0")
     databases = f"[database]\n{cloud.database('nova')}\n[api_database]\n{cloud.database('nova_api')}"
     for number, host in enumerate(hosts, 1):
-        host.run("cat >/etc/nova/nova.conf", f"""{manual}{LOGIN}
+        host.run("tee /etc/nova/compute.conf >/etc/nova/nova.conf", f"""{manual}{LOGIN}
 [DEFAULT]
 transport_url = rabbit://nova:nova@192.0.2.1
 my_ip = 192.0.2.{number}
@@ -53,17 +62,20 @@ enabled = false
 virt_type = qemu
 cpu_mode = none
 [placement]
-{LOGIN}{COMMON}{databases}""")
+{LOGIN}{COMMON}""")
+    n1.run("cat >>/etc/nova/nova.conf", databases)
     n1.run("for step in 'api_db sync' 'cell_v2 map_cell0' 'cell_v2 create_cell' 'db sync'; do nova-manage $step; done", timeout=600)
     for service in "api", "conductor", "scheduler":
-        run_service(n1, "nova", service)
-    each(lambda host: run_service(host, "nova", "compute"), hosts)
+        run_service(n1, "nova", service, "nova")
+    each(lambda host: run_service(host, "nova", "compute", "compute", AS_WITH_KVM), hosts)
     cloud.await_port(8774)
     wait_for(lambda: n1.run("nova-manage cell_v2 discover_hosts; nova-manage cell_v2 list_hosts | grep -cw 'n[12]'") == "2", 240, "both hosts")
 
 
-def run_service(host, project, service):
-    host.run(f"systemd-run -u {project}-{service} python3 -c 'from {project}.cmd.{service} import main; main()'")
+def run_service(host, project, service, config, patch=""):
+    name = f"{project}-{service}"
+    host.run(f"cat >/srv/{name}; systemd-run -u {name} python3 /srv/{name} --config-file /etc/{project}/{config}.conf",
+             f"from {project}.cmd.{service} import main{patch}\nmain()")
 
 
 def make_image():
@@ -102,6 +114,7 @@ found(hosts, network=OUTSIDE)
 n1.run("selvage attach provider/outside --address 203.0.113.1")
 cloud = Cloud(n1)
 openstack, create = cloud.openstack, cloud.create
+openstack("role add service --user admin --project admin")
 neutron = cloud.start_neutron(tells_nova=True)
 start_nova()
 make_image()
@@ -123,7 +136,7 @@ works("an instance starts, gets its address, and Nova's metadata", "n1")
 check("its tap has two queues", n1.run(f"ls /sys/class/net/tap{port['id'][:11]}/queues").count("tx") == 2)
 check("it reads 43 KB of user data", inside(f"wget -qO- {METADATA}/user_data | md5sum") == digest)
 inside(f"wget -qO- --post-data s3cret {METADATA}/password")
-check("it stores its password", inside(f"wget -qO- {METADATA}/password") == "s3cret")
+check("it stores its password", wait_for(lambda: inside(f"wget -qO- {METADATA}/password") == "s3cret", 60, "the end of Nova's cache"))
 check("it can't name another instance", server["id"] in inside(f"wget -qO- --header 'X-Instance-ID: {port['id']}' {METADATA}/meta_data.json"))
 n1.run("systemctl restart nova-compute")
 wait_for(lambda: n1.run("journalctl -u nova-compute | grep -c 'Starting compute node'") == "2", 120, "the restart")
@@ -142,11 +155,15 @@ openstack("server resume vm1")
 works("it resumes", "n1")
 openstack("server reboot vm1 --hard --wait")
 works("it reboots", "n1")
+n1.run("systemctl stop nova-compute; virsh destroy $(virsh list --name)")
+openstack("--os-compute-api-version 2.60 compute service set --down n1 nova-compute")
+openstack("--os-compute-api-version 2.60 server evacuate vm1 --wait")
+works("it is evacuated from a host that never unbinds its port", "n2")
 openstack("server delete vm1 --wait")
 check("its port is free after its end", place() == (None, None))
 
-n2.run("ln -sf /bin/false /usr/bin/mm-ctl")
-refused("an instance whose mm-ctl fails doesn't become active", "Error creating server", 1,
+n2.run("rm /usr/bin/mm-ctl; cat >/usr/bin/mm-ctl; chmod +x /usr/bin/mm-ctl", '#!/bin/sh\nip link delete "$3"\n')
+refused("an instance whose port isn't bound doesn't become active", "Error creating server", 1,
         lambda: create("server", "vm2 --flavor two --image tiny --port vm1 --availability-zone nova:n2 --wait"))
-check("nor does its port", status() == "DOWN")
+check("since Nova has waited for the port in vain", "Timeout waiting for" in n2.run("journalctl -u nova-compute") and status() == "DOWN")
 finish()

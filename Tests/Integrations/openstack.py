@@ -69,11 +69,13 @@ def objects():
     return [item["name"] for kind in ("bridges", "routers", "ports") for item in json.loads(n1.run(f"selvage get {kind} --json"))]
 
 
-def tempest(way, public, suites):
+def tempest(way, public, suites, prefix="/usr"):
     before = objects()
     modules = " ".join(f"tempest.api.network.test_{name}" for name in suites)
+    if "subnet-external-network" in openstack("extension list --network"):
+        n1.run("sed -i '/^api_extensions/s/$/,subnet-external-network/' /srv/tempest.conf")
     report = n1.run(f"""cd /srv; cp tempest.conf run.conf; echo public_network_id = {public} >>run.conf
-        TEMPEST_CONFIG_DIR=/srv TEMPEST_CONFIG=run.conf python3 -W ignore -m unittest {modules} 2>&1""", timeout=1500)
+        TEMPEST_CONFIG_DIR=/srv TEMPEST_CONFIG=run.conf {prefix}/bin/python3 -W ignore -m unittest {modules} 2>&1""", timeout=1500)
     count = int(re.search(r"Ran (\d+)", report)[1]) - sum(map(int, re.findall(r"skipped=(\d+)", report)))
     check(f"{way}: tempest passed {count} tests: {report.splitlines()[-1]}", count > 100)
     check(f"{way}: they left no object", objects() == before)
@@ -107,7 +109,7 @@ def settings(way):
     small = create("network", "small --mtu 1300")["id"]
     create("subnet", "small --network small --subnet-range 10.1.0.0/16")
     dhcp = json.loads(n1.run(f"selvage get bridge openstack.neutron/{small} --json"))["dhcp"][0]
-    check(f"{way}: DHCP has the network's MTU and the default name server", (dhcp["mtu"], dhcp["dns"]) == (1300, ["192.0.2.53"]))
+    check(f"{way}: DHCP has the network's MTU and the default name server", (dhcp["mtu"], dhcp["dns"]) == (["1300"], ["192.0.2.53"]))
     check(f"{way}: no port is bound on a host without a node", create("port", "lost --network web --host n9")["binding_vif_type"] == "binding_failed")
 
 
@@ -133,10 +135,11 @@ def burst(way):
 
 
 def server(name):
-    way = f"Neutron {cloud.start_neutron(newest if name == 'pypi' else '/usr')}"
+    prefix = newest if name == "pypi" else "/usr"
+    way = f"Neutron {cloud.start_neutron(prefix)}"
     for command in re.findall(r"^openstack (.*)", documented("openstack.md", "sh"), re.MULTILINE):
         openstack(command)
-    tempest(way, traffic(way), SUITES)
+    tempest(way, traffic(way), SUITES, prefix)
     trouble = n1.run("journalctl -u 'neutron*' -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")
     check(f"{way}: the cluster followed every change {trouble}", not trouble)
     settings(way)

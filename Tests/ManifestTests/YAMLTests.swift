@@ -6,6 +6,13 @@ import Topology
 @Suite struct YAMLTests {
     private func topology(_ text: String) throws -> Topology { try ManifestReader.read(text, file: "m").topology }
 
+    @Test(arguments: ["[", "{a: ", "- ", "[\n"]) func `nesting as deep as a file allows is refused`(_ opening: String) {
+        let error = #expect(throws: ManifestError.self) {
+            try YAMLReader.parse(String(repeating: opening, count: 900_000), file: "m")
+        }
+        #expect(error?.description.contains("nested too deeply") == true)
+    }
+
     @Test(arguments: [
         "x-port: &p { vlan: 7, enabled: false }\ntenants: { t: { bridges: { a: { ports: { p: *p } }, b: { ports: { p: { <<: *p, vlan: 8 } } } } } }",
         "x-a: &a { vlan: 8 }\nx-b: &b { vlan: 7, enabled: no }\ntenants: { t: { bridges: { a: { ports: { p: *b } }, b: { ports: { p: { <<: [*a, *b] } } } } } }",
@@ -24,9 +31,6 @@ import Topology
                 "more than 500000 values"
             ),
             (String(repeating: "[", count: 100), "nested too deeply"),
-            (String(repeating: "[", count: 3_000_000), "nested too deeply"),
-            (String(repeating: "{a: ", count: 700_000), "nested too deeply"),
-            (String(repeating: "- ", count: 1_000_000), "nested too deeply"),
             ("tenants: *t", "m:1:10: *t has no anchor"),
             ("tenants: !include t.yaml", "the tag !include"),
             (

@@ -144,6 +144,25 @@ import Wire
             from: .anything, to: .anything, in: try draw(RandomNetwork(seed: 1).manifest), budget: Budget(probes: 20))
         #expect(answer.gaps.count == 1)
     }
+
+    @Test func `a reserved address leads to the machines that share it`() throws {
+        let topology = try draw(
+            """
+            tenants:
+              acme:
+                expect: [outside cannot reach web/holder tcp 80]
+                securityGroups: { www: { in: [{ protocol: tcp, port: 80 }] } }
+                bridges:
+                  web:
+                    subnet: 10.0.1.0/24
+                    ports:
+                      vip: { address: 10.0.1.99/24 }
+                      holder: { address: 10.0.1.11/24, security: www, allowed: [10.0.1.99/32] }
+                routers:
+                  gw: { links: [{ bridge: web }], outside: hosts, publish: [{ port: 80, to: web/vip }] }
+            """)
+        #expect(topology.breaches(of: "acme").map(\.isCertain) == [true])
+    }
 }
 
 extension Opening {

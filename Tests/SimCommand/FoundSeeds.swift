@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-extension Simulator {
+extension SimCommand {
     /// The first life that shows each bug. A change of the simulation may show it in another one: then it is searched for, which
     /// takes minutes, and the seed belongs here.
     static let foundSeeds: [String: UInt64] = [

@@ -11,7 +11,7 @@ from neutron_lib import constants, exceptions
 from . import cluster
 from .cluster import JSON
 
-_EXTENSION_HEADERS = 43, 44, 60
+_EXTENSION_HEADERS = 43, 44, 51, 60
 _WITH_PORTS = 1, 6, 17, 58, 132
 
 

@@ -78,9 +78,15 @@ class MechanismDriver(api.MechanismDriver):
         groups = [scope for group in context.current.get("security_groups", []) for scope in mirror.group(group)]
         _copy("ports", context, *groups)
 
+    def update_port_postcommit(self, context):
+        changed = {key for key, value in context.current.items() if value != context.original.get(key)}
+        # The status isn't copied, and changes for all ports of a host at once.
+        if changed - {"revision_number", "updated_at"} != {"status"}:
+            self._port_changed(context)
+
     create_network_precommit = update_network_precommit = _check_network
     create_network_postcommit = update_network_postcommit = delete_network_postcommit = _network_changed
     create_subnet_precommit = update_subnet_precommit = _check_subnet
     create_subnet_postcommit = update_subnet_postcommit = delete_subnet_postcommit = _subnet_changed
     create_port_precommit = update_port_precommit = _check_port
-    create_port_postcommit = update_port_postcommit = delete_port_postcommit = _port_changed
+    create_port_postcommit = delete_port_postcommit = _port_changed

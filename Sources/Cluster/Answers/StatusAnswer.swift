@@ -13,6 +13,8 @@ package struct StatusAnswer: Codable, Sendable {
     package var processID: Int32
     package var uptimeSeconds: Double
     package var ports: [Binding]
+    /// Ports whose machines are about to move here, and whose interfaces work. Nodes before 0.4.0 have no such list.
+    package var awaited: [String]?
     /// Interfaces that were bound to a port, and stay closed to the host. Nodes before 0.4.0 have no such list.
     package var closed: [ClosedInterface]?
     /// Current problems, for display.

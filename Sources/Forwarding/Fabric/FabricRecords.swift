@@ -183,6 +183,7 @@ package struct Neighbor: Sendable {
     package var mac: MACAddress?
     /// The port that has the address, or a router's port that answers for it.
     package var owner: Int32
-    /// Whether the port only reserves the address: it is unbound, and machines of its bridge may use the address, as with VRRP.
+    /// Whether the port only reserves the address: it is unbound and allows no others, and a machine of its bridge
+    /// is allowed exactly this address, as for VRRP.
     package var isShared = false
 }

@@ -81,26 +81,29 @@ extension FabricTables {
         }
         guard let found else { return nil }
         let owner = ports[Int(found.owner)]
-        if owner.attachment == .none, Self.contains(allowedOnBridge[owner.device] ?? [], address) {
+        if isShared(address, by: owner) {
             return Neighbor(port: found.port, mac: nil, owner: found.owner, isShared: true)
         }
         return Neighbor(port: found.port, mac: owner.macSource == .awaited ? nil : owner.mac, owner: found.owner)
     }
 
-    @inline(never)
-    private static func contains(_ networks: [Prefix], _ address: IPAddress) -> Bool {
-        networks.contains { $0.contains(address) }
+    /// See ``Neighbor/isShared``.
+    @inline(__always)
+    private func isShared(_ address: IPAddress, by owner: PortRecord) -> Bool {
+        owner.attachment == .none && owner.allowedCount == 0 && allowedOnBridge[owner.device]?.contains(address) == true
     }
 
     /// Whether a bound port of the bridge itself has the address and is in a security group, in any VLAN. A port
-    /// also has the link-local address of its MAC.
+    /// also has the link-local address of its MAC. Shared addresses count too.
     @inline(__always)
     func isGuarded(_ bridge: Int32, _ address: IPAddress) -> Bool {
         let hash = Self.hash(bridge, address)
         var place = Int(hash)
         while let slot = neighbors.next(hash, &place) {
             let owner = ports[Int(slot.owner)]
-            guard owner.receivedChain >= 0, owner.device == bridge, owner.attachment != .none else { continue }
+            guard owner.device == bridge,
+                owner.receivedChain >= 0 && owner.attachment != .none || isShared(address, by: owner)
+            else { continue }
             if owns(owner, address) { return true }
         }
         guard let mac = address.v6?.embeddedMAC else { return false }

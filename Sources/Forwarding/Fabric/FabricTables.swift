@@ -32,8 +32,8 @@ package struct FabricTables: Sendable {
     var standIns: [UInt64: [Int32: Int32]] = [:]
     /// Addresses that machines may send from besides their own, a run for each port.
     package var allowed: [AllowedAddress] = []
-    /// The networks of ``allowed`` on each bridge that has some, without those of length 0.
-    var allowedOnBridge: [Int32: [Prefix]] = [:]
+    /// The single addresses in ``allowed`` of ports in security groups, on each bridge that has some.
+    var allowedOnBridge: [Int32: Set<IPAddress>] = [:]
     package var policy = PolicyTables()
     /// Locations of declared MACs.
     var stations = ProbingTable<StationSlot>()
@@ -327,7 +327,7 @@ package struct FabricTables: Sendable {
         var remote: [FloodHost] = []
         var links: [Int32] = []
         var routerPorts: [Int32] = []
-        var allowedHere: Set<Prefix> = []
+        var allowedHere: Set<IPAddress> = []
         var hasMetadata = !bridge.metadata.isEmpty || bridge.relaysMetadata
         for number in portsOfBridge[Int(index)] {
             let port = ports[Int(number)]
@@ -337,8 +337,8 @@ package struct FabricTables: Sendable {
             if port.receivedChain >= 0 { record.hasGuardedPorts = true }
             if port.hasMetadata { hasMetadata = true }
             for entry in allowed[Int(port.allowedStart)..<Int(port.allowedStart + port.allowedCount)]
-            where entry.prefix.length > 0 {
-                allowedHere.insert(entry.prefix)
+            where port.receivedChain >= 0 && entry.prefix == Prefix(entry.prefix.address) {
+                allowedHere.insert(entry.prefix.address)
             }
             guard port.isEnabled else { continue }
             switch port.attachment {
@@ -356,7 +356,7 @@ package struct FabricTables: Sendable {
             }
         }
         if !allowedHere.isEmpty || allowedOnBridge[index] != nil {
-            allowedOnBridge[index] = allowedHere.isEmpty ? nil : Array(allowedHere)
+            allowedOnBridge[index] = allowedHere.isEmpty ? nil : allowedHere
         }
         segments.update(portsOfBridge[Int(index)])
         fillSharing(index, bridge, routerPorts: routerPorts)

@@ -45,7 +45,8 @@ extension Region {
     private func plain(_ port: Port, interface: String) -> Port {
         var plain = Port(path: port.path, kind: port.kind)
         plain.attachment =
-            dangles(port) ? .none : port.peer.map(Attachment.peer) ?? .exterior(host: Self.host, interface: interface)
+            dangles(port) || onlyReserves(port)
+            ? .none : port.peer.map(Attachment.peer) ?? .exterior(host: Self.host, interface: interface)
         plain.isEnabled = port.isEnabled
         plain.mac = port.mac
         if plain.awaitsMAC, port.peer == nil { plain.learnedAt = 0 }

@@ -14,6 +14,8 @@ struct Region {
     private(set) var machines: [Port] = []
     /// Those that bridges and ports name.
     private(set) var networks: Set<Prefix> = []
+    /// The `allowed` of ports in security groups, by bridge.
+    private var allowed: [DevicePath: Set<Prefix>] = [:]
 
     /// Adds all devices that links lead to, in any of the topologies.
     static func devices(around seeds: some Sequence<DevicePath>, in topologies: [Topology]) -> Set<DevicePath> {
@@ -53,9 +55,20 @@ struct Region {
                 for own in port.addresses where exchange(&last, with: own.network) != own.network {
                     networks.insert(own.network)
                 }
-                for allowed in port.allowed { networks.insert(allowed.prefix) }
+                for entry in port.allowed {
+                    networks.insert(entry.prefix)
+                    if !port.security.isEmpty { allowed[bridge.path, default: []].insert(entry.prefix) }
+                }
             }
         }
+    }
+
+    /// Whether a port has no machine, and reserves an address for others. See `Neighbor.isShared`.
+    func onlyReserves(_ port: Port) -> Bool {
+        guard port.attachment == .none, port.allowed.isEmpty, let shared = allowed[port.path.device] else {
+            return false
+        }
+        return port.addresses.contains { shared.contains(Prefix($0.address)) }
     }
 
     func all<Object>(_ table: KeyPath<Topology, NamedTable<Object>>) -> [Object] {

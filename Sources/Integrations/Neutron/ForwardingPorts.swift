@@ -22,7 +22,7 @@ package struct ForwardingPorts: Sendable {
 
     func isActive(_ port: Port, in topology: Topology) -> Bool {
         guard port.isEnabled, topology.bridges[port.path.device]?.isEnabled == true else { return false }
-        guard let peer = port.peer else { return hosts["\(port.path)"] != nil }
+        guard let peer = port.peer else { return hosts["\(port.path)"] != nil || silent.contains(port.host ?? "") }
         return topology.ports[peer]?.isEnabled == true && topology.routers[peer.device]?.isEnabled == true
     }
 

@@ -74,12 +74,14 @@ struct Mirroring {
         return refused
     }
 
-    /// Stores the driver's settings, and lets the bridges follow them.
-    mutating func configure(_ settings: Value, format: UInt8, _ edit: inout TopologyEdit) throws {
+    /// Stores the driver's settings, and lets the bridges follow them and the MTU of tunnels.
+    func configure(_ settings: Value, format: UInt8, _ edit: inout TopologyEdit) throws {
         try DriverSettings.store(settings, format: format, in: &edit)
-        guard DriverSettings(edit.topology) != DriverSettings(edit.base) else { return }
-        for network in cloud.all(.network) { cloud[.network, network.id] = network }
-        try cloud.save(to: &edit)
+        var redrawn = edit
+        var touched = cloud
+        for network in cloud.all(.network) { touched[.network, network.id] = network }
+        try touched.save(to: &redrawn)
+        if redrawn.changed.contains(where: { $0.kind == Bridge.kind }) { edit = redrawn }
     }
 
     /// Applies changes, and finds those that Selvage can't follow by bisection. One such resource must not hold up all others.

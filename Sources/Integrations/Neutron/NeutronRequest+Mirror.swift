@@ -17,8 +17,7 @@ extension NeutronRequest {
         case ("POST", ""): return try copy(&edit)
         case ("PUT", ""): return try replace(&edit)
         case ("PUT", "comparison"):
-            var mirroring = try Mirroring(edit.topology)
-            try mirroring.configure(body["settings"] ?? .null, format: format, &edit)
+            try Mirroring(edit.topology).configure(body["settings"] ?? .null, format: format, &edit)
             return [:]
         default: throw unknown
         }

@@ -45,7 +45,7 @@ extension Session {
             _ = try find(.securityGroup, remote)
         }
         let match = try Drawing.match(of: rule)
-        if rule["ethertype"] == "IPv6", [43, 44, 60].contains(match.number("protocol")) {
+        if rule["ethertype"] == "IPv6", [43, 44, 51, 60].contains(match.number("protocol")) {
             throw NeutronError.invalid(
                 "rules look behind the extension headers of IPv6: name the protocol that follows")
         }

@@ -27,6 +27,8 @@ package final class MetadataRelay: Sendable {
     package func answer(_ question: PageQuestion, of port: PortPath) async -> [UInt8] {
         let topology = replica.state.topology
         guard let nova = DriverSettings(topology)?.nova, let instance = Instance(at: port, in: topology),
+            // An instance that routes must not get its pages for its clients.
+            topology.ports[port]?.addresses.contains(where: { $0.address == question.client.address }) == true,
             ["GET", "POST"].contains(question.request.method)
         else { return MetadataRequest.head("404 Not Found") }
         guard admit(port) else { return MetadataRequest.head("503 Service Unavailable") }

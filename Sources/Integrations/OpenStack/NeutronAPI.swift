@@ -23,6 +23,7 @@ package struct NeutronAPI: ForeignAPI {
     private let node: any OpenStackNode
     /// Each change depends on all resources. Of changes that are planned at the same time, all but one would be in vain.
     private let turns = Turns()
+    private let survey = PortSurvey()
 
     static let root = "/neutron"
 
@@ -58,9 +59,7 @@ package struct NeutronAPI: ForeignAPI {
                 throw APIError.badRequest("the body isn't valid JSON: \(error)")
             }
         }
-        if request.showsStatus {
-            request.forwarding = await node.forwardingPorts(on: ForwardingPorts.hosts(in: node.replica.state.topology))
-        }
+        if request.showsStatus { request.forwarding = await survey.ports(of: node, for: call.caller.tenant ?? "") }
         let (status, body) =
             try await request.method == "GET" ? node.edit(for: call, request.answer) : change(request, call)
         if request.path == ["mirror", "comparison"] {

@@ -33,7 +33,6 @@ enum MidoNetControl {
 
     private static func bind(_ port: String, to interface: String, _ node: LocalNode) async throws {
         let nova = NovaTap(interface, port: port)
-        try nova?.removeIfUnused()
         var request = InterfaceRequest.blank
         request.port = port
         request.migrates = true
@@ -42,6 +41,8 @@ enum MidoNetControl {
         request.keep = nova == nil ? 0 : nil
         // After a power cut, guests start before the other nodes are back. Neutron's port may come with its next comparison.
         _ = try await node.connect(interface, request, seconds: 120, awaitsPort: nova != nil)
+        // Only now: Nova ignores a failure of this program, but not libvirt's refusal of the tap.
+        try nova?.removeIfUnused()
     }
 
     private static func fail(_ text: String, status: Int32) -> Int32 {

@@ -21,7 +21,8 @@ extension TopologyEdit {
             if topology.port(at: place)?.path != port.path { release(place) }
             if let bound = port.binding, bound != place {
                 if bound.host != place.host, request.migrates {
-                    // `keep` holds for both interfaces, so a lasting binding stays one.
+                    // `keep` holds for both interfaces, so it lasts if either does.
+                    if request.keep == nil, !port.endsWithInterface { port.keep = nil }
                     port.next = place
                     put(port)
                     return port

@@ -32,6 +32,9 @@ extension StatusAnswer {
                 state: topology.ports[$0.port]?.isEnabled == false
                     ? "disabled" : down.contains($0.interface) ? "link down" : nil)
         }
+        awaited = ((try? datapathPorts.get()) ?? []).compactMap(\.bound).filter { path in
+            topology.ports[path]?.next.map { $0.host == agent.host && !down.contains($0.interface) } ?? false
+        }.map(\.description)
         problems = warnings.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
         problems += [agent.tunnelProblem, agent.meterProblem, agent.queueProblem, agent.collectorProblem].compactMap(
             \.self)

@@ -35,10 +35,9 @@ extension Simulator {
             let tag = original.vlanTCI & 0x0fff
             if tag != 0, tag != sender.vlan { return false }
         }
-        guard let owner = fabric.neighbor(bridge: bridge, vlan: sender.vlan, address: source)?.owner else {
-            return false
-        }
-        return portRecords[Int(owner)].receivedChain >= 0 && portRecords[Int(owner)].attachment != .none
+        guard let station = fabric.neighbor(bridge: bridge, vlan: sender.vlan, address: source) else { return false }
+        let owner = portRecords[Int(station.owner)]
+        return station.isShared || owner.receivedChain >= 0 && owner.attachment != .none
     }
 
     /// Lets a port that accepted the packet vouch for the connections to its addresses.

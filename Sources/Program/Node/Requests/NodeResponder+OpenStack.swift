@@ -12,10 +12,13 @@ extension NodeResponder: OpenStackNode {
         let living = hosts.subtracting(context.agent.reach().dead).sorted()
         var found = ForwardingPorts()
         for (host, status) in zip(living, await living.concurrentMap { await status(of: $0) }) {
-            if status == nil { found.silent.append(host) }
-            for binding in status?.ports ?? [] where binding.isBound && binding.state == nil {
-                found.hosts[binding.port, default: []].append(host)
+            guard let status else {
+                found.silent.append(host)
+                continue
             }
+            let working = status.ports.filter { $0.isBound && $0.state == nil }.map(\.port)
+            // Nova pauses an evacuated instance until its port is active, so that can't wait for the first frame.
+            for port in working + (status.awaited ?? []) { found.hosts[port, default: []].append(host) }
         }
         return found
     }
