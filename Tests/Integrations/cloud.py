@@ -32,7 +32,9 @@ def newest_neutron():
 class Cloud:
     def __init__(self, host):
         self.host = host
+        self.database("keystone")
         host.run(f"/opt/tests/keystone; echo {ADMIN} >/srv/openrc", timeout=600)
+        self.await_port(5000)
 
     def openstack(self, command):
         return self.host.run(f". /srv/openrc; openstack {command}", timeout=600)

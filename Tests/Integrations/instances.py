@@ -56,6 +56,9 @@ vif_plugging_timeout = 40
 workers = 1
 [scheduler]
 workers = 1
+[workarounds]
+# It takes the kernel of the guest for a disk with a broken partition table.
+disable_deep_image_inspection = true
 [vnc]
 enabled = false
 [libvirt]

@@ -6,7 +6,7 @@ extension Region {
     /// The only host of a model.
     static let host = "hosts"
 
-    /// The topology that samples are simulated in. All machines run, on one host. Uplinks lead everywhere, services in line
+    /// The topology that samples are simulated in. All machines run, also at unbound ports, and on one host. Uplinks lead everywhere, services in line
     /// let everything pass, and nothing answers in a bridge's name.
     func model(keeping kept: [PortPath: Int]) -> Topology {
         var model = Topology()

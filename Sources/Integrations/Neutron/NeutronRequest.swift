@@ -27,6 +27,8 @@ package struct NeutronRequest: Sendable {
 
     package var showsStatus: Bool { path.count > 1 && path[1] == "ports" && ["GET", "PUT"].contains(method) }
 
+    /// No tenant can have this name.
+    package static let operatorsProject = "_admin"
     private static let extensions = [
         "allowed-address-pairs", "binding", "ext-gw-mode", "external-net", "extraroute", "net-mtu", "port-security",
         "project-id", "provider",

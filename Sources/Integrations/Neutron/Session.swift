@@ -82,8 +82,7 @@ struct Session {
 
     mutating func create(_ kind: Resource, from body: Value) throws -> Value {
         var given = try kind.checked(body, isNew: true, isAdmin: project == nil)
-        // No tenant can have the name of the operators' project.
-        if given.project.isEmpty { given["project_id"] = .string(project ?? "_admin") }
+        if given.project.isEmpty { given["project_id"] = .string(project ?? NeutronRequest.operatorsProject) }
         guard owns(given) else { throw NeutronError.forbidden("creating resources of other projects") }
         return try update(kind, blank(kind), with: given)
     }

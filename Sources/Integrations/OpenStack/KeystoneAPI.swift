@@ -4,6 +4,7 @@ import Endpoints
 import Fields
 import HTTP
 import NIOHTTP1
+import Neutron
 import Store
 
 /// As much of OpenStack's Identity API v3 as clients need to log in. Their password is an access key, and so is the token
@@ -53,29 +54,28 @@ package struct KeystoneAPI: ForeignAPI {
             return try token(
                 for: secrets.compactMap { $0?.text }.first ?? "", scope: (project?["id"] ?? project?["name"])?.text,
                 origin, status: 201)
-        // Clients that may not look a project up take its name for its id, which is right here.
-        case (.GET, _):
+        // Clients look up the id of a project by its name. They are the same here, and a project needs no record.
+        case (.GET, _) where path.hasPrefix("v3/projects/"):
+            return .json(["project": Self.named(String(path.dropFirst("v3/projects/".count)))] as Value)
+        default:
             throw APIError(
-                403, "forbidden", "Permission denied", "only tokens are served: selvage get tenants lists the projects")
-        default: throw APIError(404, "not-found", "Not found", "only tokens are served")
+                404, "not-found", "Not found",
+                "this is no Keystone: selvage cluster keys manages users and their projects")
         }
     }
 
     private func token(for key: String, scope: String?, _ origin: String, status: Int) throws(APIError) -> Reply {
         let caller = try Caller(Credential(key: key), replica)
-        let project = (id: caller.tenant ?? "_admin", name: caller.tenant ?? "admin")
-        if let scope, scope != project.id, scope != project.name {
-            throw .unauthorized("\(caller.name) is of the project \(project.name): name that, or none")
-        }
-        func named(_ name: String, id: String? = nil) -> Value {
-            ["id": .string(id ?? name), "name": .string(name), "domain": ["id": "default", "name": "Default"]]
+        let project = caller.tenant ?? NeutronRequest.operatorsProject
+        if let scope, scope != project {
+            throw .unauthorized("\(caller.name) is of the project \(project): name that, or none")
         }
         let now = replica.timeOfDay.now
         let token: Value = [
             "methods": ["password"], "issued_at": .string(rfc3339(now)),
             "expires_at": .string(rfc3339(now + Self.tokenSeconds)),
-            "user": named(caller.name), "project": named(project.name, id: project.id),
-            "roles": [named(caller.role == .operator ? "admin" : caller.role == .viewer ? "reader" : "member")],
+            "user": Self.named(caller.name), "project": Self.named(project),
+            "roles": [Self.named(caller.role == .operator ? "admin" : caller.role == .viewer ? "reader" : "member")],
             "catalog": [
                 Self.service("network", at: origin + NeutronAPI.root), Self.service("identity", at: origin + Self.root),
             ],
@@ -83,6 +83,10 @@ package struct KeystoneAPI: ForeignAPI {
         var reply = Reply.json(["token": token] as Value, status: status)
         reply.headers.append(("X-Subject-Token", key))
         return reply
+    }
+
+    private static func named(_ name: String) -> Value {
+        ["id": .string(name), "name": .string(name), "domain": ["id": "default", "name": "Default"]]
     }
 
     private static func service(_ type: Value, at url: String) -> Value {

@@ -84,7 +84,7 @@ package final class DHCPProgram: Sendable {
         options[Option.mtu] = [UInt8(size >> 8), UInt8(size & 0xff)]
         options[Option.bootFile] = subnet.bootFile.map { Array($0.utf8) } ?? []
         if !subnet.routes.isEmpty {
-            // Clients that support this option ignore the router option, so it has to include the default route (RFC 3442).
+            // Clients that support classless routes ignore the router option, so these have to include the default route (RFC 3442).
             var routes = subnet.routes
             if let router { routes.append(DHCPRoute(.all(.ipv4), via: IPAddress(router))) }
             options[Option.routes] = routes.flatMap { route -> [UInt8] in
