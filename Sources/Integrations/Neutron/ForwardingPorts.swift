@@ -23,7 +23,8 @@ package struct ForwardingPorts: Sendable {
     func isActive(_ port: Port, in topology: Topology) -> Bool {
         guard port.isEnabled, topology.bridges[port.path.device]?.isEnabled == true else { return false }
         guard let peer = port.peer else { return hosts["\(port.path)"] != nil || silent.contains(port.host ?? "") }
-        return topology.ports[peer]?.isEnabled == true && topology.routers[peer.device]?.isEnabled == true
+        // Clients wait for the port of a disabled router too, and tempest demands that.
+        return topology.ports[peer]?.isEnabled == true
     }
 
     /// The answer to the driver: the hosts of each active port by its id. Ports of routers have none.
