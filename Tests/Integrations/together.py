@@ -12,6 +12,9 @@ import tempfile
 
 from rack import BINARY, HERE, SERVE, TINY, Guest, check, documented, domain, each, finish, found, output, ports, refused, servers, wait_for
 
+# Emulated twice, a guest may need longer for a tick of its timer than the tick lasts. This lets its clock follow its instructions.
+SLOW_CLOCK = '<q:commandline xmlns:q="http://libvirt.org/schemas/domain/qemu/1.0"><q:arg value="-icount"/><q:arg value="4"/></q:commandline>'
+
 
 def package_release(old, work):
     release = dict(line.split()[:2] for line in servers.page("RELEASES").splitlines() if line[:1].isdigit())[output(old, "--version")]
@@ -64,7 +67,7 @@ def runtimes():
     n1.run("cat >/etc/cni/net.d/web.conflist", documented("containers.md", "json").replace('"bridge"', '"security": "www", "bridge"'))
     each(lambda step: step[0].run(*step[1:]), [
         (n1, f"podman run -d --name www --network web --ip 10.0.1.80 --rootfs /srv/tiny {SERVE}; /opt/guest"),
-        (n2, "/opt/guest </dev/null; virsh create /dev/stdin", domain(1)),
+        (n2, "/opt/guest </dev/null; virsh create /dev/stdin", domain(1).replace("</domain>", SLOW_CLOCK + "</domain>")),
         (n3, f"""systemctl start docker; tar -C /srv/tiny -c . | docker import - tiny
             docker network create -d selvage --ipam-driver selvage --ipam-opt bridge=acme/web web
             docker run -d --security-opt apparmor=unconfined --name client --network web --dns 10.0.1.1 --dns-search acme.internal tiny {SERVE}""")])
