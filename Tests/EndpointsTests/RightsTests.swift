@@ -16,6 +16,7 @@ import Topology
         ("bridges/acme/web", #"{"enabled": false, "dns": {"ttl": 5}}"#, true),
         ("bridges/acme/web", #"{"dns": {"forward": "198.51.100.53"}}"#, false),
         ("bridges/acme/web", #"{"qos": {"egress": "10M"}}"#, false),
+        ("bridges/acme/web", #"{"novaMetadata": true}"#, false),
         ("chains/acme/web", #"{"rules": []}"#, true),
         ("port-groups/acme/all", #"{"stateful": true}"#, true),
         ("address-groups/acme/office", #"{"addresses": []}"#, true),

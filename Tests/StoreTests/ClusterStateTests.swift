@@ -302,10 +302,10 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
     @Test func `a command of a later version stops, and says so`() {
         var state = ClusterState()
         #expect(throws: MalformedBytes.self) {
-            _ = try state.apply(Entry(term: 1, index: 1, content: .command([9, 1, 2, 3])))
+            _ = try state.apply(Entry(term: 1, index: 1, content: .command([99, 1, 2, 3])))
         }
-        do { _ = try state.apply(Entry(term: 1, index: 1, content: .command([9]))) } catch {
-            #expect(error.description.contains("format 9"))
+        do { _ = try state.apply(Entry(term: 1, index: 1, content: .command([99]))) } catch {
+            #expect(error.description.contains("format 99"))
         }
     }
 }

@@ -126,7 +126,7 @@ import Wire
     @Test func `a version tells which commands it knows`() {
         #expect(Transaction.format(ofVersion: "0.2.0") == 2)
         #expect(Transaction.format(ofVersion: "0.3.0") == 4)
-        #expect(Transaction.format(ofVersion: "0.4.0") == 8)
+        #expect(Transaction.format(ofVersion: "0.4.0") == 9)
         #expect(Transaction.format(ofVersion: "1.0") == Transaction.format)
         #expect(Transaction.format(ofVersion: "") == 2)
     }
