@@ -169,8 +169,9 @@ def mistakes(site):
     refused("an unknown host", "no such node", 1, renumber("n3=192.0.2.13 n4=192.0.2.14"))
     refused("an unknown zone", "no tunnel address in zone", 1, renumber("n3=192.0.2.13 --tunnel n3/far=192.0.2.13"))
     refused("one address for two hosts", "would both have", 1, renumber("n3=192.0.2.13 n1=192.0.2.13"))
-    for line in "", "n3", "n3=", "=192.0.2.13", "n3=0.0.0.0", "n3=192.0.2.13 n3=192.0.2.14", "--tunnel n3=2001:db8::3":
+    for line in "", "n3", "n3=", "=192.0.2.13", "n3=0.0.0.0", "n3=192.0.2.13 n3=192.0.2.14":
         refused(f"the line '{line}'", "Usage", 64, renumber(line))
+    refused("a tunnel address of the other family", "keep the family", 1, renumber("--tunnel n3=2001:db8::3"))
     check("none of these changed anything", identity() == before)
 
     renumber("n3=192.0.2.31 --any-address")()
