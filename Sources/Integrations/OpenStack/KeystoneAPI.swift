@@ -7,7 +7,7 @@ import NIOHTTP1
 import Neutron
 import Store
 
-/// As much of OpenStack's Identity API v3 as clients need to log in. Their password is an access key, and so is the token
+/// The part of OpenStack's Identity API v3 that clients need to log in. Their password is an access key, and so is the token
 /// that they get: a token ends with its key, and the node stores nothing.
 package struct KeystoneAPI: ForeignAPI {
     private let replica: Replica
