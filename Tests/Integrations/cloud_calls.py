@@ -87,7 +87,7 @@ def has_alarm(host, text):
 prepare("plain")
 n1, n2 = hosts = boot("plain", 2)
 each(lambda host: host.run(f"{INSTALL} /opt/deb/selvage_*"), hosts)
-found(hosts, network="tenants: {}\nhosts: { n2: { dnsNames: [n2.example.org] } }")
+found(hosts, network="tenants: {}\nhosts: { n2: { dnsNames: [n2.example.org, 192.0.2.77] } }")
 authority = start_nova()
 copy("networks", id=NETWORK)
 copy("subnets", id=SUBNET, network_id=NETWORK, cidr="10.0.1.0/24")
@@ -151,6 +151,8 @@ def log_in(password, project):
 
 
 check("a certificate gets its host's DNS names", wait_for(lambda: remote("/healthz"), 30, "the certificate"))
+check("and an address among them, as for a node behind NAT",
+      n1.run("curl -fsS --cacert /var/lib/selvage/authorities.pem --connect-to 192.0.2.77::192.0.2.2: https://192.0.2.77:7421/healthz"))
 key, viewer = (n2.run(f"selvage cluster keys create {role[:6]} --role {role}") for role in ("tenant:acme", "viewer"))
 token = log_in(key, "acme")
 check("a key logs in", f"X-Subject-Token: {key}" in token and "https://n2.example.org:7421/neutron" in token)

@@ -48,15 +48,13 @@ package enum Founding {
         names.uris = [identity.uri]
         names.dns = [name, "localhost"]
         names.addresses = ["127.0.0.1"]
-        for text in addresses {
-            guard let host = splitAddress(text)?.host else { continue }
+        for host in addresses.compactMap({ splitAddress($0)?.host }) + dnsNames {
             if IPAddress(host) != nil {
                 if !names.addresses.contains(host) { names.addresses.append(host) }
             } else if !names.dns.contains(host) {
                 names.dns.append(host)
             }
         }
-        for name in dnsNames where !names.dns.contains(name) { names.dns.append(name) }
         return names
     }
 
