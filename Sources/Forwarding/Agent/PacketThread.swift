@@ -103,7 +103,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var stateful: [FlowID: StatefulFlow] = [:]
     var logBudget: [RuleReference: EventBudget] = [:]
     let logRule: @Sendable (RuleLog) -> Void
-    /// Forwards DNS questions to other servers. The answer arrives as ``Message/deliver(_:to:)``.
+    /// Forwards questions for names and metadata to other servers. The answer arrives as a ``Message``.
     let forwardQuestion: @Sendable (ForwardedQuestion) -> Void
     let bridgeConnections: SharedBridgeConnections
     /// Time of the next retransmissions and time-outs of ``bridgeConnections``.

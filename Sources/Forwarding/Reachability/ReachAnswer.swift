@@ -98,9 +98,9 @@ extension Search {
         }
     }
 
-    fileprivate func users(among open: [(zone: Tag, tuple: ConnectionTuple)]) -> (Way, OpenServices) -> Set<
-        ConnectionTuple
-    > {
+    fileprivate func users(among open: [(zone: Tag, tuple: ConnectionTuple)])
+        -> (Way, OpenServices) -> Set<ConnectionTuple>
+    {
         let byClasses = Dictionary(grouping: open) {
             [$0.tuple.source, $0.tuple.destination].map(partition.addressClass)
         }

@@ -43,14 +43,14 @@ package final class History: Sendable {
     private let contents = Mutex(Contents())
 
     /// The changes after a revision.
-    package enum ChangeResult: Sendable {
+    package enum Answer: Sendable {
         /// Changes in order; empty if there are none yet.
         case changes([HistoryEntry])
         /// Changes up to this revision were dropped: read everything again.
         case compacted(UInt64)
     }
 
-    package func changes(after revision: UInt64) -> ChangeResult {
+    package func changes(after revision: UInt64) -> Answer {
         contents.withLock { contents in
             guard revision >= contents.compacted else { return .compacted(contents.compacted) }
             // Entries are in order of revision.
