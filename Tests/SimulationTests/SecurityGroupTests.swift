@@ -47,6 +47,39 @@ import Wire
                 sourcePort: sourcePort, destinationPort: port, flags: flags), at: "t/b/\(from)")
     }
 
+    @Test(arguments: [("10.0.1.13", "10.0.1.99"), ("fd00:1::13", "fd00:1::99")], [false, true])
+    func `a neighbor can't open the group behind a shared address`(_ ends: (String, String), forges: Bool) throws {
+        let host = try TestHost(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                securityGroups: { web: { in: [{ protocol: tcp, port: 80 }] }, open: { in: [{}] } }
+                bridges:
+                  b:
+                    ports:
+                      web: { host: h1, interface: i1, mac: "0e:00:00:00:00:01", address: 10.0.1.11/24, security: web, allowed: [10.0.1.99, "fd00:1::99"] }
+                      free: { host: h1, interface: i3, mac: "0e:00:00:00:00:03" }
+                      open: { host: h1, interface: i6, mac: "0e:00:00:00:00:06", security: open }
+                      shared: { address: [10.0.1.99/24, "fd00:1::99/64"] }
+            """)
+        let client = (address: address(ends.0), port: UInt16(4000))
+        let closed = (address: address(ends.1), port: UInt16(81))
+        let web = MACAddress(bits: 0x0e00_0000_0001)
+        typealias End = (address: IPAddress, port: UInt16)
+        func send(_ from: End, _ to: End, by mac: MACAddress, flags: UInt8) -> Carried {
+            host.carry(
+                Frame.tcp(
+                    etherSource: MACAddress(bits: 0x0e00_0000_0003), etherDestination: mac, source: from.address,
+                    destination: to.address, sourcePort: from.port, destinationPort: to.port, flags: flags),
+                at: "t/b/free")
+        }
+        let accomplice = MACAddress(bits: 0x0e00_0000_0006)
+        #expect(send(forges ? closed : client, forges ? client : closed, by: accomplice, flags: 2).place == "t/b/open")
+        #expect(send(client, closed, by: web, flags: forges ? 0x12 : 2).drop == .filtered)
+        #expect(send(client, (closed.address, 80), by: web, flags: 2).place == "t/b/web")
+    }
+
     @Test func `a machine gets what its groups let in and answers to what it sent, and nothing else`() throws {
         let host = try TestHost(SecurityGroupTests.drawing)
         #expect(send(host, "free", "web", 80).place == "t/b/web")

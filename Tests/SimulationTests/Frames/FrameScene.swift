@@ -39,6 +39,8 @@ struct FrameScene {
     private(set) var addresses: [IPAddress] = []
     private var random: SeededRandom
     private var providerRoutes: [String] = []
+    /// Networks in which unbound ports reserve the addresses that machines share.
+    private var reserving: Set<String> = []
     private var macCount: UInt64 = 0
 
     static let vtepPort: UInt16 = 4790
@@ -92,9 +94,11 @@ struct FrameScene {
             fields += ", address: [\(station.addresses[0])/24, \"\(station.addresses[1])/64\"]"
         }
         if let group = station.group { fields += ", security: \(group)" }
-        if station.group == "open", chance(4) {
-            station.addresses.append(address("\(prefixes.v4)200"))
-            fields += ", allowed: [\(prefixes.v4)200]"
+        // Only a reserved address is guarded, and only from the machines that don't share it.
+        if station.group == "open" && chance(4) || station.group == "shut" && reserving.contains(network) {
+            let shared = [prefixes.v4, prefixes.v6].map { $0 + (station.group == "open" ? "200" : "201") }
+            station.addresses += shared.map(address)
+            fields += ", allowed: [\(shared[0]), \"\(shared[1])\"]"
         }
         let name = station.addresses.isEmpty ? "tap" : pick(["tap", "tap", "port"])
         stations.append(station)
@@ -119,7 +123,11 @@ struct FrameScene {
         let groups = ["open", "open", "open", "shut", nil]
         let vlan: UInt16 = pick([0, 0, 10])
         let inVLAN = vlan == 0 ? "" : ", vlan: \(vlan)"
+        if chance(2) { reserving.insert(lan) }
         var ports = (11...14).map { machine("\(lan)/m\($0)", in: lan, prefixes, $0, groups: groups, settings: inVLAN) }
+        for end in [200, 201] where reserving.contains(lan) {
+            ports.append("v\(end): { address: [\(prefixes.v4)\(end)/24, \"\(prefixes.v6)\(end)/64\"]\(inVLAN) }")
+        }
         realms[lan] = tenant
         if vlan != 0 {
             let other = "\(lan) 20"
