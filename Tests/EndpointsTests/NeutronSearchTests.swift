@@ -209,13 +209,22 @@ private struct NeutronGenerator {
         case 0..<35: return .init(method: "POST", path: collection, body: body(kind, isNew: true))
         case 35..<72: return .init(method: "PUT", path: "\(collection)/\(id)", body: body(kind, isNew: false))
         case 72..<78: return .init(method: "DELETE", path: "\(collection)/\(id)")
-        case 78..<90:
+        case 78..<81:
+            let path = "/neutron/v2.0/routers/\(self.id(for: "router"))/\(pick(["add", "remove"]))_extraroutes"
+            let route = #"{"destination": "\#(pick(Self.networks))", "nexthop": "\#(pick(Self.addresses))"}"#
+            return .init(method: "PUT", path: path, body: #"{"router": {"routes": [\#(route)]}}"#)
+        case 81..<90:
             let name = pick(["subnet_id", "port_id"])
             let path = "/neutron/v2.0/routers/\(self.id(for: "router"))/\(pick(["add", "remove"]))_router_interface"
             return .init(method: "PUT", path: path, body: #"{"\#(name)": "\#(self.id(for: name))"}"#)
         case 90..<93: return .init(method: pick(["PUT", "DELETE"]), path: "\(collection)/\(id)/tags/red")
-        case 93..<95: return .init(method: pick(["GET", "PUT"]), path: "/neutron/mirror", body: #"{"scopes": []}"#)
-        default: return .init(method: "GET", path: pick([collection, "\(collection)/\(id)"]))
+        case 93..<95:
+            return .init(
+                method: pick(["GET", "PUT", "POST"]), path: "/neutron/mirror" + pick(["", "/ports", "/comparison"]),
+                body: #"{"scopes": [], "settings": {"interval": 1}}"#)
+        default:
+            let ends = ["", "/\(id)", "?project_id=beta", "?sort_key=project_id&marker=\(id)"]
+            return .init(method: "GET", path: collection + pick(ends))
         }
     }
 }
