@@ -209,6 +209,17 @@ private struct Member {
         #expect(member.raft.status.role == .follower, "what removed it is committed")
     }
 
+    @Test func `a pre-vote leaves when the log that it names is durable`() throws {
+        var member = Member(of: 2)
+        member.elect()
+        member.step(.propose([[1]], number: 1), writes: false)
+        let write = try #require(member.lastWrite)
+        for _ in 0..<100 where member.raft.status.role != .preCandidate { member.step(.tick, writes: false) }
+        #expect(member.raft.status.role == .preCandidate && member.sent.isEmpty)
+        member.step(.written(write))
+        #expect(member.sent.map(\.body) == [.preVote(last: LogPosition(term: 2, index: 3))])
+    }
+
     @Test func `a vote and an acknowledgement leave when they are durable`() {
         var member = Member(of: 3)
         member.step(

@@ -40,8 +40,9 @@ extension Raft {
         let body: Message.Body = isPre ? .preVote(last: log.last) : .vote(last: log.last, isForced: isForced)
         for peer in members.all where peer != id && members.isVoter(peer) {
             let message = Message(from: id, to: peer, term: asked, body: body)
-            // The new term must be durable before any other member sees it.
-            if isPre { effects.append(.send(message)) } else { sendDurable(message, &effects) }
+            // Term and log must be durable before any other member sees them. That holds for pre-votes too: a restored
+            // member remembers them, and would wait forever for a term or an entry that a crash has taken.
+            sendDurable(message, &effects)
         }
         countVotes(&effects)
     }
