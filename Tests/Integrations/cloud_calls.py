@@ -28,6 +28,9 @@ CURL = "curl -sS -m 20 --unix-socket /run/selvage.sock"
 class Nova(http.server.BaseHTTPRequestHandler):
     """Answers with the fields of the request."""
 
+    def do_POST(self):
+        self.send_error(503)
+
     def do_GET(self):
         signature = hmac.new(b"s3cret", self.headers["X-Instance-ID"].encode(), "sha256").hexdigest()
         self.send_response_only(200 if self.headers["X-Instance-ID-Signature"] == signature else 403)
@@ -113,6 +116,8 @@ compared()
 fields = json.loads(wait_for(lambda: metadata("-H 'X-Instance-ID: other' -H 'X-Metadata-Provider: x'"), 20, "metadata"))
 check("Nova gets the port's identity by TLS, and no field of the machine",
       sorted(value for name, value in fields if name.startswith("X-") and "Signature" not in name) == ["10.0.1.11", "acme", "instance"])
+refused("Nova's own failure reaches the machine", "503", 22, lambda: metadata("-X POST"))
+check("and is an alarm", has_alarm(n1, "status 503"))
 refused("a proxy gets nothing", "403", 22, lambda: metadata("-H 'Via: proxy'"))
 port(PORT, 11, device_id="instance", port_security_enabled=False)
 n1.run("ip -n vm address add 10.9.9.9/32 dev eth0")

@@ -35,7 +35,11 @@ package final class MetadataRelay: Sendable {
         defer { open.withLock { $0[port] = $0[port].flatMap { $0 > 1 ? $0 - 1 : nil } } }
         do {
             let response = try await Self.fetch(question, of: instance, from: nova)
-            report(response.status == 403 ? "refuses the signature of requests" : nil)
+            switch response.status {
+            case 403: report("refuses the signature of requests")
+            case 500...: report("answers with status \(response.status)")
+            default: report(nil)
+            }
             guard response.body.count <= PageQuestion.longestPage else {
                 return MetadataRequest.head("502 Bad Gateway")
             }
@@ -57,7 +61,7 @@ package final class MetadataRelay: Sendable {
     }
 
     private func report(_ problem: String?) {
-        let remedy = "compare metadata_url and metadata_secret of Neutron's driver with Nova's settings"
+        let remedy = "read Nova's log, and check metadata_url and metadata_secret of Neutron's driver"
         replica.alarms.set(.metadata, problem.map { Alarm(.metadata, "Nova's metadata service \($0)", remedy: remedy) })
     }
 
