@@ -43,6 +43,10 @@ package struct NodeSecrets {
             secrets.append(
                 SecretAnswer("the snippets of \(Self.list(ports))", remedy: "replace the secrets that they contain"))
         }
+        if case let owners = ownersOfUserData, !owners.isEmpty {
+            secrets.append(
+                SecretAnswer("the userData of \(Self.list(owners))", remedy: "replace the secrets that it contains"))
+        }
         if DriverSettings(state.topology)?.nova != nil {
             secrets.append(
                 SecretAnswer(
@@ -102,6 +106,12 @@ package struct NodeSecrets {
 
     private var uplinks: [Port] {
         state.topology.ports.uplinks.compactMap { state.topology.ports[$0] }
+    }
+
+    private var ownersOfUserData: [String] {
+        let bridges = state.topology.bridges.values.filter { $0.metadata.userData != nil }
+        let ports = state.topology.ports.values.filter { $0.metadata.userData != nil }
+        return bridges.map(\.path.description) + ports.map(\.path.description)
     }
 
     /// Every node has the whole topology, and so all of these.
