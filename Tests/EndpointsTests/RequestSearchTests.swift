@@ -74,8 +74,13 @@ import Wire
             try #require(crossing == nil, "SELVAGE_SEED=\(SeededRandom.seed), \(path)")
             let known = ManifestWriter.write(site.topology, tenant: "acme") + history.map(\.body).joined()
             let words = Set(answer.text.split { !$0.isHexDigit && !".:-".contains($0) }.map(String.init))
-            let shown = ["203.0.113.5", "203.0.113.12", "203.0.113.22", "2001:db8::12"].filter {
-                words.contains($0) && !known.contains($0)
+            // In a small network of the tenant's own, a free address may stand alone between those that it has named.
+            let small = known.split { !$0.isHexDigit && !".:/".contains($0) }
+                .compactMap { try? InterfaceAddress(parsing: String($0)).network }
+                .filter { Int($0.family.width) - Int($0.length) <= 2 }
+            let shown = ["203.0.113.5", "203.0.113.12", "203.0.113.22", "2001:db8::12"].filter { text in
+                words.contains(text) && !known.contains(text)
+                    && !small.contains { IPAddress(text).map($0.contains) == true }
             }
             try #require(shown.isEmpty, "SELVAGE_SEED=\(SeededRandom.seed), \(path): \(answer.text)\n\(history)")
         }
