@@ -31,6 +31,8 @@ unprivileged="setpriv --reuid=nobody --regid=nogroup --clear-groups --no-new-pri
 example() {     # example NAME USER: a lab of the example, as this user (self) or an unprivileged one (nobody)
     local name=$1 user=$2 lab=test-$1-$2 as= unit="example $1 $2"
     [ "$user" = nobody ] && as=$unprivileged
+    # A run that was interrupted leaves its labs behind.
+    $as "$work/selvage" lab down --lab "$lab" >/dev/null 2>&1
     # shellcheck disable=SC2086
     run "$name: all expectations, as $user" $as "$work/selvage" lab up "$work/cluster-examples/$name.yaml" --lab "$lab"
     [ "$user" = nobody ] || run "$name: real clients" bash "$work/clients.sh" "$work/selvage" "$name" "$lab"
@@ -40,6 +42,7 @@ example() {     # example NAME USER: a lab of the example, as this user (self) o
 # together TUNNEL EXAMPLE...: tenants of one cluster have the same addresses, and see nothing of each other.
 together() {
     local tunnel=$1 lab=test-together-$1 unit="together $*" name; shift
+    "$work/selvage" lab down --lab "$lab" >/dev/null 2>&1
     run "tenants of one cluster, by $tunnel: all expectations of $*" "$work/selvage" lab up "$work/$tunnel.yaml" --lab "$lab"
     for name; do
         run "$name: real clients, beside other tenants" env MANIFEST="$work/$tunnel.yaml" TENANTS="$name-" bash "$work/clients.sh" "$work/selvage" "$name" "$lab"
