@@ -30,6 +30,7 @@ from hosts import isolate
 UPLINK = """
 tenants:
   edge:
+    bridges: { guests: { userData: "#cloud-config" } }
     routers:
       gw:
         bgp: { as: 65001 }
@@ -445,6 +446,7 @@ def learner_removed(c):
     text = c.ask("n1", "cluster", "remove", "n4")
     c.kill("n4")
     assert "BGP passwords of edge/gw/isp" in text and "authority" not in text, text
+    assert "userData of edge/guests" in text, text
     client.ends()
     wait_for(lambda: alarms(c, "n2", "edge/gw/isp"), AT_ONCE, "an alarm")
     equal(alarms(c, "n2", "authority"), [])
