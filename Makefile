@@ -21,8 +21,9 @@ FROM := $(or $(FROM),$(shell date +%s)0000)
 # `full`: what `make test-all` adds.
 DEPTH ?=
 WRITES ?= 2000
-# Seeds of mishaps: three fixed ones, or at full depth new ones, enough for each kind to come alone.
-MISHAPS ?= $(if $(DEPTH),$(shell seq $(FROM) $$(($(FROM) + 23))),2 5 17)
+# Seeds of mishaps: three fixed ones, or at full depth new ones, enough for each kind to come alone, and one in which
+# a node translates sources after a start without a leader.
+MISHAPS ?= $(if $(DEPTH),17984381640005 $(shell seq $(FROM) $$(($(FROM) + 23))),2 5 17)
 MACHINE := $(shell uname -m)
 FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-$(MACHINE).a) \
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/$(MACHINE)-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))

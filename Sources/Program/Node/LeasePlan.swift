@@ -24,7 +24,7 @@ package struct LeasePlan: Sendable {
     /// Time that blocks rest, nanoseconds: longer than any node remembers an unanswered connection.
     private static let rest: UInt64 = 120_000_000_000
     /// Time after the start in which resting blocks aren't used even if no leader answers, nanoseconds.
-    private static let patience: UInt64 = 3_000_000_000
+    static let patience: UInt64 = 3_000_000_000
 
     /// A plan of a node that starts now.
     package init(now: UInt64) { start = now }

@@ -73,9 +73,7 @@ final class PortLeaser: NodeService {
         let state = context.replica.state
         let hosts = state.topology.hosts.count
         if !demand.isNeeded, !LeasePlan.isAmple(free: free(demand.pool, demand.blocks, state), hosts: hosts) { return }
-        let outcome = await context.replica.write(
-            [.lease(pool: demand.pool, blocks: demand.blocks, count: demand.count, context.replica.id)])
-        switch outcome {
+        switch await lease(demand) {
         case .done:
             let before = state.leases[demand.pool]?.first { $0.owner == context.replica.id }?.blocks ?? []
             plan.withLock { $0.noteGrant(of: demand.pool, before: before) }
@@ -95,6 +93,19 @@ final class PortLeaser: NodeService {
             context.agent.notePortsMissing(demand, mayAskAgain: true)
             wake.yield()
         }
+    }
+
+    /// Without a leader a write takes long to fail, and other pools wait behind it. So their blocks don't rest until then.
+    private func lease(_ demand: Agent.PortDemand) async -> WriteOutcome<Void> {
+        let deadline = Task {
+            try await Task.sleep(for: .nanoseconds(LeasePlan.patience))
+            for pool in context.replica.state.leases.keys {
+                use(plan.withLock { $0.noteSilence(about: pool, now: monotonicNanoseconds()) })
+            }
+        }
+        defer { deadline.cancel() }
+        return await context.replica.write(
+            [.lease(pool: demand.pool, blocks: demand.blocks, count: demand.count, context.replica.id)])
     }
 
     private func note(_ pool: String, isExhausted: Bool) {
