@@ -4,6 +4,7 @@ import glob
 import json
 import os
 import re
+import subprocess
 import sys
 
 from checks import check, finish
@@ -11,7 +12,9 @@ from cluster import wait_for
 from servers import ROOT, Server, blocks, isolate, page, reaches
 
 MANUAL = "".join(page(name) for name in glob.glob("docs/*.md", root_dir=ROOT))
-NETWORK = dict(blocks(page("docs/first-cluster.md")))["yaml"]
+# The year begins with the last release, so the network is that of its manual.
+RELEASE = next(line.split()[1] for line in page("RELEASES").splitlines() if line[:1].isdigit())
+NETWORK = dict(blocks(subprocess.check_output(["git", "show", f"{RELEASE}:docs/first-cluster.md"], cwd=ROOT, text=True)))["yaml"]
 UPLINK = """
 tenants:
   edge:
