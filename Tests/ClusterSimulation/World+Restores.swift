@@ -46,8 +46,10 @@ extension World {
 
     func endRestore() {
         guard let id = restore?.id, let term = restore?.lost.hard.term, let node = nodes[id] else { return }
+        // A term that only the lost disk had deposes no leader.
+        let known = nodes.values.map { $0.raft?.status.term ?? $0.disk.hard.term }.max() ?? 0
         let isAnyLeft = nodes.values.compactMap { $0.raft?.status }.contains { status in
-            status.role == .leader && status.term < term || status.role == .candidate && status.term <= term
+            status.role == .leader && status.term < min(term, known) || status.role == .candidate && status.term <= term
         }
         if isAnyLeft { return schedule(.endOfRestore, in: 50_000) }
         restore?.isUnderWay = false
