@@ -156,7 +156,8 @@ def life(runtime, hosts):
 def domain(number, boots=True):
     """The XML of libvirt's guest vmNUMBER, with the manual's interface. See `guest`."""
     interface = documented("libvirt.md", "xml").replace("000000000001", f"{number:012}")
-    system = "<kernel>/srv/kernel</kernel><initrd>/srv/initrd</initrd><cmdline>quiet mitigations=off</cmdline>" if boots else ""
+    system = "<kernel>/srv/kernel</kernel><initrd>/srv/initrd</initrd><cmdline>console=ttyS0 mitigations=off</cmdline>" if boots else ""
+    console = f'<serial type="file"><source path="/var/log/libvirt/vm{number}.console"/></serial>' if boots else ""
     return f"""<domain type="qemu"><name>vm{number}</name><memory unit="MiB">{128 if boots else 16}</memory>
         <os><type arch="x86_64" machine="pc">hvm</type>{system}</os><features><acpi/></features>
-        <devices>{interface}<controller type="usb" model="none"/><memballoon model="none"/></devices></domain>"""
+        <devices>{interface}{console}<controller type="usb" model="none"/><memballoon model="none"/></devices></domain>"""

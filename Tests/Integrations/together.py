@@ -72,7 +72,11 @@ def runtimes():
             docker network create -d selvage --ipam-driver selvage --ipam-opt bridge=acme/web web
             docker run -d --security-opt apparmor=unconfined --name client --network web --dns 10.0.1.1 --dns-search acme.internal tiny {SERVE}""")])
     pages = "for place in www vm1 client 203.0.113.10; do wget -qO- $place; done"
-    wait_for(lambda: n3.run("docker exec client ping -c 1 -w 20 vm1"), 900, "the guest's boot")
+    try:
+        wait_for(lambda: n3.run("docker exec client ping -c 1 -w 20 vm1"), 900, "the guest's boot")
+    except AssertionError:
+        print(n2.run("tail -n 30 /var/log/libvirt/vm1.console"))
+        raise
     for name, host, shell in ("Docker", n3, "docker exec -i client sh"), ("podman", n1, "podman exec -i www sh"), ("QEMU", n3, "docker exec -i client nc vm1 23"):
         check(f"{name} reaches all by name, and the virtual address", wait_for(lambda: host.run(shell, pages + "; exit\n").split() == ["hello"] * 4, 120, "pages"))
     refused("the group lets nothing else in", "100% packet loss", 1, lambda: n3.run("docker exec client ping -c 3 -w 5 www"))
