@@ -115,7 +115,8 @@ import Wire
         #expect(pending.record(tuple, zone: zone)?.life.phase == .open)
     }
 
-    @Test func `a host that alone saw the end of a handshake tells of it with the next packet`() throws {
+    @Test(arguments: [false, true])
+    func `a host that alone saw the end of a handshake tells of it with the next packet`(isCompared: Bool) throws {
         var reply = tuple.reversed
         reply.destinationPort = 2048
         var connections = ConnectionTable(seed: 3, limit: 10)
@@ -129,6 +130,10 @@ import Wire
         let stamps = (try #require(connection).stamp, try #require(translation).stamp)
         _ = connections.merge(tuple, zone: zone, stamp: stamps.0, milestones: 0x30, age: 0, now: start)
         _ = translations.merge(tuple, reply, zone: zone, stamp: stamps.1, milestones: 0x30, age: 0, now: start)
+        if isCompared {
+            _ = connections.merge(tuple, zone: zone, stamp: stamps.0, milestones: 0x10, age: 0, now: start + 1)
+            _ = translations.merge(tuple, reply, zone: zone, stamp: stamps.1, milestones: 0x10, age: 0, now: start + 1)
+        }
         for isDue in [true, false] {
             #expect(connections.note(tuple, zone: zone, flags: 0x10, now: start + second) == .known(isDue: isDue))
             let outcome = translations.note(tuple, reply, zone: zone, isReturn: false, flags: 0x10, now: start + second)

@@ -174,7 +174,8 @@ public struct ConnectionLife: Sendable {
         if milestones & 0x10 != 0 { isAnswered = true }
         if used > self.used {
             (self.used, isReportedByOtherHost) = (used, true)
-            lastNotified = max(lastNotified, used)
+            // The row may be this host's own, come back from a comparison: the others still have to hear that it is open.
+            if lastNotified != 0 || phase != .open { lastNotified = max(lastNotified, used) }
         }
         // Only this host knows that the connection is open: it saw the third segment, and another host the answer. The next packet
         // notifies the others.
