@@ -68,10 +68,11 @@ import Wire
         guard case .found(_, let port) = state.source(for: request(33)) else { return }
         #expect(state.learn(.translation(use(port, from: 33), flags: 2), now: 1) == .news)
         #expect(state.withPorts { $0.takeWanted().map(\.count) } == [1], "more than half are used")
-        state.withPorts { $0.set(key, [16, 40], now: 2) }
-        // The unused block goes when its time has come, the used one stays.
+        state.withPorts { $0.set(key, [16, 37, 38, 39, 40], now: 2) }
+        // Unused blocks go when their time has come, but for a reserve. The used one stays.
         #expect(state.withPorts { $0.takeIdle(before: 2, keeping: { _ in true }).isEmpty })
         #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in true }).map(\.blocks) } == [[40]])
+        #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in false }).map(\.blocks) } == [[37, 38, 39]])
         #expect(state.withPorts { $0[key]?.blocks } == [16])
         // Where others go without, even what is kept in case goes, and sooner.
         let spare = TranslationPorts.Key(zone: key.zone, address: IPAddress(IPv4Address(bits: 0x0a00_000a)))

@@ -90,8 +90,7 @@ struct LeasePlanTests {
     }
 
     @Test func `blocks are leased ahead of need only where more than two are free for each host`() {
-        #expect(!LeasePlan.isAmple(free: 6, hosts: 3))
-        #expect(LeasePlan.isAmple(free: 7, hosts: 3))
-        #expect(!LeasePlan.isAmple(free: 0, hosts: 0))
+        #expect([6, 7, 24, 25].map { LeasePlan.reserve(free: $0, hosts: 3) } == [0, 1, 1, 4])
+        #expect(LeasePlan.reserve(free: 0, hosts: 0) == 0)
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import FlowTables
 
 /// Decides which of its leased port blocks a node translates to, and whether it leases spare ones. Times are monotonic
 /// nanoseconds. `TranslationPorts` decides how many blocks the host needs.
@@ -29,8 +30,10 @@ package struct LeasePlan: Sendable {
     /// A plan of a node that starts now.
     package init(now: UInt64) { start = now }
 
-    /// Whether a pool has enough free blocks to lease some ahead of need. In a small pool they are left to nodes that need them.
-    package static func isAmple(free: Int, hosts: Int) -> Bool { free > 2 * hosts }
+    /// Number of blocks to lease before any packet needs them. In a small pool they are left to nodes that need them.
+    package static func reserve(free: Int, hosts: Int) -> Int {
+        [TranslationPorts.reserveBlocks, 1].first { free > 2 * hosts * $0 } ?? 0
+    }
 
     /// Blocks that may be translated to.
     package var usable: Blocks {

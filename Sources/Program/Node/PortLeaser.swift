@@ -72,7 +72,11 @@ final class PortLeaser: NodeService {
     private func ask(_ demand: Agent.PortDemand) async {
         let state = context.replica.state
         let hosts = state.topology.hosts.count
-        if !demand.isNeeded, !LeasePlan.isAmple(free: free(demand.pool, demand.blocks, state), hosts: hosts) { return }
+        var demand = demand
+        if !demand.isNeeded {
+            demand.count = UInt32(LeasePlan.reserve(free: free(demand.pool, demand.blocks, state), hosts: hosts))
+            if demand.count == 0 { return }
+        }
         switch await lease(demand) {
         case .done:
             let before = state.leases[demand.pool]?.first { $0.owner == context.replica.id }?.blocks ?? []

@@ -71,6 +71,9 @@ package struct TranslationPorts: Sendable {
     /// Maximum number of blocks that a host requests ahead of need: an eighth of an address. Packets without a free port may add
     /// more.
     static let maxBlocksAheadOfNeed = 128
+    /// Blocks that a host keeps of an address that it may need, as it gets no more without a leader. A port is reserved for two
+    /// minutes after a TCP connection, so these last for two connections or health checks a second to each remote end.
+    package static let reserveBlocks = 4
 
     package subscript(_ key: Key) -> Pool? { index[key].map { pools[Int($0)] } }
 
@@ -200,7 +203,7 @@ package struct TranslationPorts: Sendable {
     /// - Parameters:
     ///   - scarce: addresses without free blocks in the cluster. Their blocks are given up sooner, the last one included.
     ///   - soon: replaces `time` for scarce addresses.
-    ///   - keeping: whether an address may still be needed. It then keeps one block.
+    ///   - keeping: whether an address may still be needed. It then keeps up to ``reserveBlocks``.
     package mutating func takeIdle(
         before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0, keeping: (Key) -> Bool
     ) -> [(key: Key, blocks: [UInt32])] {
@@ -210,7 +213,7 @@ package struct TranslationPorts: Sendable {
             let isScarce = scarce.contains(pool.key)
             let time = isScarce ? soon : time
             var idle = pool.blocks.filter { pool.uses[Int($0)] == 0 && pool.touched[Int($0)] < time }
-            if !isScarce, !idle.isEmpty, idle.count == pool.blocks.count, keeping(pool.key) { idle.removeFirst() }
+            if !isScarce, keeping(pool.key) { idle = idle.suffix(max(0, pool.blocks.count - Self.reserveBlocks)) }
             guard !idle.isEmpty else { continue }
             list.append((pool.key, idle))
             pools[place].blocks.removeAll { idle.contains($0) }
