@@ -45,8 +45,9 @@ run bash offloads.sh userspace
 export DATAPATH=kernel
 if [ -n "$depth" ]; then
     STEPS=33 run bash ../Lab/boundary.sh "$SELVAGE"
-    for _ in 1 2 3 4 5 6; do
-        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" $((RANDOM * 32768 + RANDOM)) --engine kernel --slowness 3 --ways no --encrypt no
+    # In the first, a host checks members for long without a leader. Five hosts are too many for the guest's one CPU.
+    for seed in 717174269 $(shuf -i 1-999999999 -n 5); do
+        run /usr/bin/python3 -B ../Mishaps/mishaps.py "$SELVAGE" "$seed" --engine kernel --slowness 3 --ways no --encrypt no --most-hosts 3
     done
     run bash two-hosts.sh gre
     run bash two-hosts.sh vxlan

@@ -20,7 +20,8 @@ MOST_SHOWN = 10
 
 def plan(options, seed):
     encrypts = seed % 5 < 2 if options.encrypt == "some" else options.encrypt == "yes"
-    return Run(os.path.abspath(options.binary), seed, options.slowness, options.ways == "yes", encrypts)
+    binary = os.path.abspath(options.binary)
+    return Run(binary, seed, options.slowness, options.ways == "yes", encrypts, options.most_hosts)
 
 
 def live(options, seed):
@@ -39,6 +40,7 @@ def live_apart(options, seed):
     """In a process of its own, so that runs don't wait for one interpreter."""
     command = [sys.executable, "-B", __file__, options.binary, str(seed), f"--slowness={options.slowness}"]
     command += [f"--engine={options.engine}", f"--ways={options.ways}", f"--encrypt={options.encrypt}"]
+    command += [f"--most-hosts={options.most_hosts}"]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout, end="", flush=True)
     return done.returncode == 0
@@ -55,6 +57,7 @@ def main():
     parser.add_argument("seeds", nargs="+", type=int)
     parser.add_argument("--at-once", type=int, default=3, help="runs beside each other")
     parser.add_argument("--slowness", type=int, default=1, help="stretches all times, for a slow computer")
+    parser.add_argument("--most-hosts", type=int, choices=[3, 4, 5], default=5, help="fewer, for a slow computer")
     parser.add_argument("--engine", default="", help="the engine that the lab must have chosen")
     parser.add_argument("--ways", choices=["yes", "no"], default="yes", help="no: the kernel has no NAT by nftables")
     parser.add_argument("--encrypt", choices=["yes", "no", "some"], default="some", help="some: two of five seeds")

@@ -21,7 +21,7 @@ CRASH = re.compile(r"Fatal error|Signal \d+: |ended with status (13[2-69]|159)\b
 
 
 class Run:
-    def __init__(self, binary, seed, slowness, has_ways, encrypts):
+    def __init__(self, binary, seed, slowness, has_ways, encrypts, most_hosts):
         """`slowness` stretches all times, for a computer that is so many times slower."""
         self.seed = seed
         self.slowness = slowness
@@ -29,7 +29,7 @@ class Run:
         source = random.Random(seed)
         shares_cards = has_ways and seed % 2 == 1
         self.layout = Layout(source, slowness, has_ways, shares_cards, encrypts)
-        while len(self.layout.hosts) < schedule.first_kind(seed).least_hosts:
+        while not schedule.first_kind(seed).least_hosts <= len(self.layout.hosts) <= most_hosts:
             self.layout = Layout(source, slowness, has_ways, shares_cards, encrypts)
         self.episodes = schedule.draw(seed, source, self.layout)
         self.lab = Lab(binary, f"mishaps-{seed}-{os.getpid()}")
