@@ -97,6 +97,7 @@ quiet_labs() {
     quiet script "addresses of routers that get another MAC" announce.sh
     quiet script "hosts in two parts that meet again" partition.sh
     quiet script "the host that is left of two" survivors.sh
+    [ -z "$depth" ] || quiet script "health checks for long without a leader" survivors.sh LAB=test-lasting CASES=lasting_checks
     quiet script "uplinks that step back for others" rivals.sh DAEMON=$other
     quiet script "uplinks of hosts with machines of their own, both families" near.sh
     wait

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Of two hosts, h1 has the only uplink. It announces whatever happens to h2 or to the majority, but no address that nobody serves.
 # Members on a lost host get no connections, and health checks go on without a majority.
-#   survivors.sh BINARY    in the environment: CASES (all of the functions below)
+#   survivors.sh BINARY    in the environment: CASES (the functions below, but for lasting_checks)
 lab=${LAB:-test-survivors}; . "$(dirname "$0")/lib.sh"
 cat >"$work/net.yaml" <<'YAML'
 tenants:
@@ -103,6 +103,19 @@ lost_members() {
     quietly ask lab heal || fail heal
     has_majority
     eventually 20 counted 2 ' up  *answered' ask member t/checked || fail "the members aren't up after the partition"
+}
+
+# Each check takes a port for two minutes, and without a leader a host gets no more ports.
+lasting_checks() {
+    local checker own
+    checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
+    [ "$checker" = h1 ] && own=2 || own=1
+    quietly ask lab partition h1 h2 || fail partition
+    at "t/a/vm$own" nft 'add table ip c; add chain ip c i { type filter hook input priority 0; }; add rule ip c i tcp flags == syn counter'
+    eventually 70 prints 'packets [1-9][0-9][0-9]' at "t/a/vm$own" nft list table ip c || fail "checks end without a majority"
+    prints ' 1$' health "h$own" "198.18.0.1$own" || fail "the member isn't up after a hundred checks"
+    quietly ask lab heal || fail heal
+    has_majority
 }
 
 # The other host leads for a moment, and tries in vain to move the checks.
