@@ -107,12 +107,14 @@ lost_members() {
 
 # Each check takes a port for two minutes, and without a leader a host gets no more ports.
 lasting_checks() {
-    local checker own
+    local checker own tens
     checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
     [ "$checker" = h1 ] && own=2 || own=1
     quietly ask lab partition h1 h2 || fail partition
     at "t/a/vm$own" nft 'add table ip c; add chain ip c i { type filter hook input priority 0; }; add rule ip c i tcp flags == syn counter'
-    eventually 70 prints 'packets [1-9][0-9][0-9]' at "t/a/vm$own" nft list table ip c || fail "checks end without a majority"
+    for tens in {1..10}; do
+        eventually 15 prints "packets ${tens}[0-9] " at "t/a/vm$own" nft list table ip c || fail "checks pause before ${tens}0"
+    done
     prints ' 1$' health "h$own" "198.18.0.1$own" || fail "the member isn't up after a hundred checks"
     quietly ask lab heal || fail heal
     has_majority
