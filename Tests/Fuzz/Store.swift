@@ -64,7 +64,7 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
 
 /// A stream of frames, from a stranger and from a member. Where TCP cuts it must not matter.
 private func fuzzFrames(_ bytes: [UInt8]) {
-    _ = try? Frame(decoding: bytes)
+    _ = try? PeerFrame(decoding: bytes)
     for isTrusted in [false, true] {
         let cut = Int(bytes.last ?? 0) % (bytes.count + 1)
         let whole = frames(in: [bytes[...]], isTrusted: isTrusted)
