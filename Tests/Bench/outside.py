@@ -75,6 +75,7 @@ def published(options, ours):
 
 
 def outside(options, work):
+    work = f"{work}/outside"
     ours = WithWayOut(work, options.selvage, "userspace")
     ours.start()
     ours.connect("vxlan")
