@@ -71,7 +71,7 @@ package struct TranslationPorts: Sendable {
     /// Maximum number of blocks that a host requests ahead of need: an eighth of an address. Packets without a free port may add
     /// more.
     static let maxBlocksAheadOfNeed = 128
-    /// Blocks that a host keeps of an address that it may need, as it gets no more without a leader. A port is reserved for two
+    /// Blocks kept of each address that the host may need, because only a leader grants new ones. A port is reserved for two
     /// minutes after a TCP connection, so these last for two connections or health checks a second to each remote end.
     package static let reserveBlocks = 4
 
@@ -155,7 +155,7 @@ package struct TranslationPorts: Sendable {
         pools[Int(pool)].touched[block] = max(pools[Int(pool)].touched[block], now)
     }
 
-    /// Requests a first block of an address that may be needed.
+    /// Requests a reserve of an address that may be needed.
     package mutating func prepare(_ key: Key) {
         let place = Int(pool(key.zone, key.address))
         if pools[place].blocks.isEmpty, pools[place].exhausted.isEmpty { ask(place, 1, isNeeded: false) }
