@@ -56,6 +56,7 @@ lossless() {
     cp "$work/pings" "$work/out"
     answered "$work/pings" 30 || fail "$1: pings are lost"
 }
+checking_host() { ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p'; }
 health() { at "$1" curl -s --unix-socket "/run/selvage-labs/$lab/$1.sock" http://x/metrics | grep "member_up.*t/checked.*$2\""; }
 
 unserved() {
@@ -87,7 +88,7 @@ leaderless() {
 
 lost_members() {
     local checker other own
-    checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
+    checker=$(checking_host)
     [ "$checker" = h1 ] && own=2 || own=1
     other=h$own
     eventually 10 prints ' 1$' health "$other" "198.18.0.1$own" || fail "the member isn't up"
@@ -108,7 +109,7 @@ lost_members() {
 # Each check takes a port for two minutes, and without a leader a host gets no more ports.
 lasting_checks() {
     local checker own tens
-    checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
+    checker=$(checking_host)
     [ "$checker" = h1 ] && own=2 || own=1
     quietly ask lab partition h1 h2 || fail partition
     at "t/a/vm$own" nft 'add table ip c; add chain ip c i { type filter hook input priority 0; }; add rule ip c i tcp flags == syn counter'
@@ -123,7 +124,7 @@ lasting_checks() {
 # The other host leads for a moment, and tries in vain to move the checks.
 stopped_checker() {
     local checker own process stopped
-    checker=$(ask get port t/r/selvage-monitor -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p')
+    checker=$(checking_host)
     [ "$checker" = h1 ] && own=2 || own=1
     process=$(at "$checker" curl -s --unix-socket "/run/selvage-labs/$lab/$checker.sock" http://x/v1/node/status |
         sed -n 's/.*"processID" *: *\([0-9]*\).*/\1/p')

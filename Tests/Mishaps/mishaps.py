@@ -7,6 +7,7 @@ nothing. Green means working. A seed repeats the cluster and its schedule; a run
 
 import argparse
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -30,7 +31,7 @@ def live(options, seed):
         broken = run.live(options.engine)
         print("\n".join([f"{'FAILED' if broken else 'ok':8}{run.story[0]}", *run.story[1:], *broken[:MOST_SHOWN]]))
         if broken:
-            print(f"logs: {run.keep_evidence()}; again: make mishaps MISHAPS={seed}")
+            print(f"logs: {run.keep_evidence()}; again: make mishaps MISHAPS='{shlex.join(sys.argv[2:])}'")
         return not broken
     finally:
         run.stop()
