@@ -29,7 +29,8 @@ struct SimCommand: AsyncParsableCommand {
     @Option(help: "The first seed.") var from: UInt64 = 1
     @Option(help: "Lives at a time.") var threads = 2
     @Option(help: "Tell one life in full.") var replay: UInt64?
-    @Option(help: "With --flows --replay: CLIENT:PORT whose connections are told of at every turn.") var watch: String?
+    @Option(help: "With --replay: a connection to tell of at every turn. CLIENT:PORT (--flows) or PORT (--tracking).")
+    var watch: String?
     @Option(
         help:
             "A bug to put in: \((Fault.allCases.map(\.rawValue) + FlowWorld.Bug.allCases.map(\.rawValue)).joined(separator: ", "))."
@@ -52,6 +53,7 @@ struct SimCommand: AsyncParsableCommand {
     {
         if tracking {
             let world = TrackingWorld(seed: seed, bug: faults.first.flatMap(TrackingWorld.Bug.init), say: say)
+            world.watchedPort = watch.flatMap { UInt16($0) }
             return (world.live(), world.counts)
         }
         if keys {
@@ -84,8 +86,8 @@ struct SimCommand: AsyncParsableCommand {
         if keys { known = KeyExchange.Mutation.allCases.map(\.rawValue) }
         if tracking { known = TrackingWorld.Bug.allCases.map(\.rawValue) }
         for name in fault where !known.contains(name) { throw ValidationError("no such bug: \(name)") }
-        if watch != nil, watched == nil || replay == nil || !flows {
-            throw ValidationError("--watch CLIENT:PORT tells of one life: give --flows and --replay, too")
+        if let watch, replay == nil || !(flows && watched != nil || tracking && UInt16(watch) != nil) {
+            throw ValidationError("--watch needs --replay, and CLIENT:PORT with --flows or PORT with --tracking")
         }
         if let replay {
             let outcome = live(replay, fault, say: { print($0) })

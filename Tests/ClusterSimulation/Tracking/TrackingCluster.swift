@@ -69,6 +69,19 @@ final class TrackingCluster {
         }
     }
 
+    /// The rows of all hosts for connections from a source port.
+    func rows(from port: UInt16) -> [String] {
+        hosts.flatMap { host in
+            let records = host.node?.table.connections(limit: .max) { $0.tuple.sourcePort == port } ?? []
+            return records.map { record in
+                let (life, stamp) = (record.life, record.stamp)
+                return "\(host.name), zone \(record.zone.bits % 1000): \(life.phase), flags \(life.flags), "
+                    + "used \(life.used / FlowWorld.millisecond), made \(life.created / FlowWorld.millisecond), "
+                    + "stamp \(stamp.milliseconds) of \(stamp.origin)"
+            }
+        }
+    }
+
     func change(_ edit: (inout Topology) -> Void) {
         let old = topology
         edit(&topology)

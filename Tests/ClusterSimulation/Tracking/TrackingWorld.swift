@@ -37,6 +37,9 @@ package final class TrackingWorld {
     private var openPort: UInt16 = 80
     private var nextPort: UInt16 = 10_000
     private var violation: String?
+    private var toldRows: [String] = []
+    /// The source port of a connection whose rows are told whenever they change.
+    package var watchedPort: UInt16?
     package private(set) var counts: [String: Int] = [:]
 
     private static let steps = 2000
@@ -87,8 +90,15 @@ package final class TrackingWorld {
             case ..<985: intrude()
             default: disturb()
             }
+            tellOfWatched()
         }
         return violation
+    }
+
+    private func tellOfWatched() {
+        guard let rows = watchedPort.map(cluster.rows) else { return }
+        for row in rows where !toldRows.contains(row) { say("    \(row)") }
+        toldRows = rows
     }
 
     private func pick<Items: Collection>(_ items: Items) -> Items.Element {
