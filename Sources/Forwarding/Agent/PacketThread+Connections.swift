@@ -25,6 +25,14 @@ struct StatefulFlow {
         guard let life else { return false }
         return life.created > made || reportedUse > 0 && life.phase == .closed
     }
+
+    /// Whether outdated counters still show that this side takes part in the present TCP connection. That completes the handshake
+    /// of a row that was replaced. Not with a FIN or a reset: it may be the present connection's, which would stay open for hours.
+    func showsAcknowledgement(_ statistics: FlowStatistics, _ state: StateTable) -> Bool {
+        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.fin | TCPFlags.rst) == TCPFlags.ack else { return false }
+        let lives = uses.compactMap { state.life(of: $0) } + translations.compactMap { state.life(of: $0) }
+        return lives.allSatisfy { $0.created <= statistics.usedNanoseconds && $0.phase != .closed }
+    }
 }
 
 /// Lifetimes of connections. Packets keep them alive, and most packets match flows, so the flows' counters are read regularly.
@@ -77,13 +85,14 @@ extension PacketThread {
                 continue
             }
             let statistics = flows[slot].statistics
-            let flags = statistics.tcpFlags & ~flow.flags
+            var flags = statistics.tcpFlags & ~flow.flags
             guard statistics.usedNanoseconds > flow.reportedUse || flags != 0 else { continue }
             if flow.isOutdated(state) {
                 // The next packet shows the state of the connection.
                 stateful[id] = nil
                 remove(id, thread)
-                continue
+                guard flow.showsAcknowledgement(statistics, state) else { continue }
+                flags = ack
             }
             stateful[id]?.reportedUse = statistics.usedNanoseconds
             stateful[id]?.flags = statistics.tcpFlags
