@@ -174,15 +174,20 @@ package final class ConnectionCollector: Sendable {
         let isTracked = view.tracks(tuple, on: tag)
         defer { if !isTracked { tracker.remove(connection) } }
         for zone in view.zones(of: tuple, on: tag) {
-            if !isTracked, state.life(of: tuple, zone: zone, now: connection.used)?.used ?? 0 > connection.used {
-                continue
-            }
+            if !isTracked, isOvertaken(connection, in: zone) { continue }
             let outcome = state.adopt(
                 tuple, zone: zone, phase: connection.phase, used: connection.used, owner: owner,
                 newEntries: &changes.entries)
             if outcome == .refused { return tracker.remove(connection) }
             if outcome == .news { changes.news.formUnion(Learned.connection(tuple, zone: zone, flags: 0).tags) }
         }
+    }
+
+    /// Whether the row has seen later packets, and lacks no part of the handshake that only the table saw.
+    private func isOvertaken(_ connection: DatapathConnection, in zone: Tag) -> Bool {
+        guard let row = state.life(of: connection.tuple, zone: zone, now: connection.used) else { return false }
+        let addsToHandshake = row.phase == .opening && (connection.phase == .synReceived || connection.phase == .open)
+        return row.used > connection.used && !addsToHandshake
     }
 
     private func publish(_ changes: Changes, _ now: UInt64) {
