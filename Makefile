@@ -18,6 +18,8 @@ SEEDS ?= $(if $(DEPTH),20000,500)
 FLOW_SEEDS ?= $(if $(DEPTH),1000,30)
 # Other lives each time, so that runs add up; a failing one tells how it is lived again.
 FROM := $(or $(FROM),$(shell date +%s)0000)
+# Lives in which only an outdated flow, or a table that no longer tracks, saw a part of a handshake.
+HANDSHAKES = 17984500700885 17984500701612
 # `full`: what `make test-all` adds.
 DEPTH ?=
 WRITES ?= 2000
@@ -82,6 +84,7 @@ sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clust
 	.build/$(CONFIG)/selvage-sim --keys --from $(FROM) --seeds $(SEEDS)
 	.build/$(CONFIG)/selvage-sim --keys --mutants --seeds 1000 $(if $(DEPTH),--search)
 	.build/$(CONFIG)/selvage-sim --tracking --from $(FROM) --seeds $(if $(DEPTH),2000,$(FLOW_SEEDS))
+	for seed in $(HANDSHAKES); do .build/$(CONFIG)/selvage-sim --tracking --from $$seed --seeds 1 || exit; done
 	.build/$(CONFIG)/selvage-sim --tracking --mutants --seeds 100 $(if $(DEPTH),--search)
 	.build/$(CONFIG)/selvage-sim --scale --hosts 100
 

@@ -147,14 +147,39 @@ import Wire
             flags: flags)
     }
 
+    private var synAck: [UInt8] {
+        Frame.tcp(
+            etherSource: MACAddress(bits: 0x0e00_0000_0102), etherDestination: MACAddress(bits: 0x0e00_0000_0101),
+            source: address("10.0.1.12"), destination: address("10.0.1.11"), sourcePort: 80, destinationPort: 801,
+            flags: 0x12)
+    }
+
+    @Test(
+        arguments: [(0x10, true, .open), (0x10, false, .opening), (0x11, true, .opening)]
+            as [(UInt16, Bool, ConnectionPhase)])
+    func `a flow older than the row completes the handshake, if it was used since and ended nothing`(
+        flags: UInt16, isUsedSince: Bool, phase: ConnectionPhase
+    ) throws {
+        let scene = try filtered()
+        scene.send(segment(0x02), port: 1)
+        let flow = try #require(scene.datapath.installed.first { $0.value.key.sourcePort == 801 }?.key)
+        scene.send(segment(0x04), port: 1)
+        let before = scene.thread.clock()
+        scene.advance(100_000_000)
+        scene.send(segment(0x02), port: 1)
+        scene.send(synAck, port: 2)
+        scene.datapath.statistics[flow] = FlowStatistics()
+        scene.datapath.statistics[flow]?.tcpFlags = flags
+        scene.datapath.statistics[flow]?.usedNanoseconds = isUsedSince ? scene.thread.clock() : before
+        scene.advance(1_100_000_000)
+        #expect(scene.state.connections(limit: 9) { _ in true }.map(\.life.phase) == [phase])
+        #expect(scene.datapath.installed[flow] == nil)
+    }
+
     @Test func `a SYN-ACK in the flow of earlier answers doesn't turn the connection round`() throws {
         let scene = try filtered()
         scene.send(segment(0x02), port: 1)
-        scene.send(
-            Frame.tcp(
-                etherSource: MACAddress(bits: 0x0e00_0000_0102), etherDestination: MACAddress(bits: 0x0e00_0000_0101),
-                source: address("10.0.1.12"), destination: address("10.0.1.11"), sourcePort: 80, destinationPort: 801,
-                flags: 0x12), port: 2)
+        scene.send(synAck, port: 2)
         let answers = try #require(scene.datapath.installed.first { $0.value.key.sourcePort == 80 }?.key)
         // The server ends the connection, then answers the next one on the same ports. Flags add up.
         for flags: UInt16 in [0x11, 0x13] {

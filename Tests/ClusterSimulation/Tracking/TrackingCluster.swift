@@ -69,13 +69,16 @@ final class TrackingCluster {
         }
     }
 
-    /// The rows of all hosts for connections from a source port.
-    func rows(from port: UInt16) -> [String] {
+    /// The rows of all hosts for connections with a port.
+    func rows(with port: UInt16) -> [String] {
         hosts.flatMap { host in
-            let records = host.node?.table.connections(limit: .max) { $0.tuple.sourcePort == port } ?? []
-            return records.map { record in
+            let records = host.node?.table.connections(limit: .max) {
+                [$0.tuple.sourcePort, $0.tuple.destinationPort].contains(port)
+            }
+            return (records ?? []).map { record in
                 let (life, stamp) = (record.life, record.stamp)
-                return "\(host.name), zone \(record.zone.bits % 1000): \(life.phase), flags \(life.flags), "
+                return
+                    "\(host.name), zone \(record.zone.bits % 1000), from \(record.tuple.sourcePort): \(life.phase), flags \(life.flags), "
                     + "used \(life.used / FlowWorld.millisecond), made \(life.created / FlowWorld.millisecond), "
                     + "stamp \(stamp.milliseconds) of \(stamp.origin)"
             }
@@ -118,12 +121,17 @@ final class TrackingCluster {
         start(host, journal: journal)
         for other in hosts where other !== host {
             other.node?.replication.began(host.id)
-            // Nodes compare their tables after a start.
-            var news: Set<Tag> = []
-            try? other.node?.table.merge(journal, now: now, &news)
-            if let rows = other.node?.table.allRows(now: now) { try? host.node?.table.merge(rows, now: now, &news) }
+            if let own = host.node?.table, let theirs = other.node?.table { try? compare(own, with: theirs) }
         }
         wait(milliseconds: 200)
+    }
+
+    /// As a node does after its start. These tables fit into one answer.
+    private func compare(_ own: StateTable, with other: StateTable) throws {
+        var news: Set<Tag> = []
+        let answer = try StateTable.read(answer: other.answer(own.question(isFull: true, now: now), from: 0, now: now))
+        try own.merge(answer.rows, now: now, &news)
+        for rows in own.offers(for: answer, now: now) { try other.merge(rows, now: now, &news) }
     }
 
     private func start(_ host: FlowHost, journal: [UInt8] = []) {

@@ -23,7 +23,8 @@ package final class TrackingWorld {
         var script: [(flags: UInt8, isReturn: Bool)] = []
         var sent = 0
         var reusesPorts = false
-        var beganTracked = false
+        /// Whether it began in the datapaths, and no disturbance has hit one of its ends since.
+        var staysTracked = false
         /// Whether it falls under the manual's limit on silence after an unusual start.
         var isFragile = false
     }
@@ -162,7 +163,7 @@ package final class TrackingWorld {
         for _ in 0..<pick([0, 2, 2, 30]) { script.append((Self.ack, Bool.random(using: &random))) }
         script += pick(0..<4) == 0 ? [(Self.reset, first)] : [(Self.fin, first), (Self.fin, !first), (Self.ack, first)]
         (new.script, new.sent) = (script.reversed(), 1)
-        new.beganTracked = isTracked(new)
+        new.staysTracked = isTracked(new)
         connections.append(new)
     }
 
@@ -218,11 +219,8 @@ package final class TrackingWorld {
         let (kind, host, machine) = (pick(Disturbance.allCases), pick(cluster.hosts), pick(machines))
         counts["\(kind)", default: 0] += 1
         say("! \(kind): \(host.name), \(machine)")
-        if [.move, .fullTable, .stop].contains(kind) {
-            for (index, one) in connections.enumerated() where one.reusesPorts || one.sent < 3 && !one.beganTracked {
-                connections[index].isFragile = true
-            }
-        }
+        if kind == .move { noteTakeover { $0 == machine } }
+        if kind == .fullTable || kind == .stop { noteTakeover(of: host.isBound) }
         switch kind {
         case .pause: cluster.wait(milliseconds: pick(100..<2000))
         case .silence: staySilent()
@@ -234,6 +232,14 @@ package final class TrackingWorld {
         case .kill: cluster.restart(host, as: .kernel)
         case .stop: cluster.restart(host, as: .userspace)
         case .fullTable: cluster.switchTracking(of: host)
+        }
+    }
+
+    /// Nodes take over the connections of these machines. A handshake that datapaths track must outlast that once.
+    private func noteTakeover(of isHit: (PortPath) -> Bool) {
+        for (index, one) in connections.enumerated() {
+            if one.reusesPorts || one.sent < 3 && !one.staysTracked { connections[index].isFragile = true }
+            if isHit(one.client) || isHit(one.server) { connections[index].staysTracked = false }
         }
     }
 
