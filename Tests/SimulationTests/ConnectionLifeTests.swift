@@ -115,32 +115,6 @@ import Wire
         #expect(pending.record(tuple, zone: zone)?.life.phase == .open)
     }
 
-    @Test(arguments: [false, true])
-    func `a host that alone saw the end of a handshake tells of it with the next packet`(isCompared: Bool) throws {
-        var reply = tuple.reversed
-        reply.destinationPort = 2048
-        var connections = ConnectionTable(seed: 3, limit: 10)
-        var translations = TranslationTable(seed: 3, limit: 10)
-        for flags: UInt16 in [0x02, 0x10] {
-            connections.note(tuple, zone: zone, flags: flags, now: start)
-            _ = translations.note(tuple, reply, zone: zone, isReturn: false, flags: flags, now: start)
-        }
-        // The answer came in at another host, which tells of it.
-        let (connection, translation) = (connections.record(tuple, zone: zone), translations.record(tuple, zone: zone))
-        let stamps = (try #require(connection).stamp, try #require(translation).stamp)
-        _ = connections.merge(tuple, zone: zone, stamp: stamps.0, milestones: 0x30, age: 0, now: start)
-        _ = translations.merge(tuple, reply, zone: zone, stamp: stamps.1, milestones: 0x30, age: 0, now: start)
-        if isCompared {
-            _ = connections.merge(tuple, zone: zone, stamp: stamps.0, milestones: 0x10, age: 0, now: start + 1)
-            _ = translations.merge(tuple, reply, zone: zone, stamp: stamps.1, milestones: 0x10, age: 0, now: start + 1)
-        }
-        for isDue in [true, false] {
-            #expect(connections.note(tuple, zone: zone, flags: 0x10, now: start + second) == .known(isDue: isDue))
-            let outcome = translations.note(tuple, reply, zone: zone, isReturn: false, flags: 0x10, now: start + second)
-            #expect(outcome == .known(isDue: isDue))
-        }
-    }
-
     @Test func `a row is news for an expired connection only if it brings it back`() throws {
         var reply = tuple.reversed
         reply.destinationPort = 2048

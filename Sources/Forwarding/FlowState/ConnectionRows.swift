@@ -66,6 +66,7 @@ final class ConnectionRows: TrackedRows {
         let (tuple, zone) = (row.key.tuple, row.key.zone)
         let merged = state.withLock { state in
             state.now = max(state.now, now)
+            defer { state.table.records.replicateMerged(as: .connection, replicationLog) }
             return state.table.merge(
                 tuple, zone: zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now)
         }

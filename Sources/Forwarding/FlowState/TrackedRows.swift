@@ -149,6 +149,12 @@ extension TrackedRows {
 }
 
 extension ConnectionRecords {
+    /// Appends the connection that was merged last to the replication log, if it is due. It goes with the next flush.
+    mutating func replicateMerged(as kind: RowKind, _ log: ReplicationLog) {
+        var newEntries = NewLogEntries()
+        _ = replicate(.known(isDue: exchange(&isLastDue, with: false)), as: kind, log, &newEntries)
+    }
+
     /// Appends the connection that was noted last to the replication log, if other hosts should be notified.
     @inline(__always)
     mutating func replicate(

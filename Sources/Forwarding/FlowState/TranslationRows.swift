@@ -115,6 +115,7 @@ final class TranslationRows: TrackedRows {
     func merge(_ row: ConnectionRow, now: UInt64) -> [Tag] {
         state.withLock { state in
             state.now = max(state.now, now)
+            defer { state.table.records.replicateMerged(as: .translation, replicationLog) }
             return state.table.merge(
                 row.key.tuple, row.reply, zone: row.key.zone, stamp: row.stamp, milestones: row.milestones,
                 age: row.age, now: now) ?? []

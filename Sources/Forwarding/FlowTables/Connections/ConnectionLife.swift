@@ -166,7 +166,9 @@ public struct ConnectionLife: Sendable {
     }
 
     /// Merges another host's state of the same connection.
-    mutating func merge(_ milestones: UInt8, used: UInt64) {
+    ///
+    /// - Returns: whether only this host knows that it is open: it saw the third segment, and the other host the answer.
+    mutating func merge(_ milestones: UInt8, used: UInt64) -> Bool {
         let (isBlocked, wasShared) = (flags.forward & milestones & ConnectionFlags.blocked != 0, isShared)
         flags.forward |= Self.forwardFlags(milestones)
         if !isBlocked { flags.forward &= ~ConnectionFlags.blocked }
@@ -174,12 +176,9 @@ public struct ConnectionLife: Sendable {
         if milestones & 0x10 != 0 { isAnswered = true }
         if used > self.used {
             (self.used, isReportedByOtherHost) = (used, true)
-            // The row may be this host's own, come back from a comparison: the others still have to hear that it is open.
-            if lastNotified != 0 || phase != .open { lastNotified = max(lastNotified, used) }
+            lastNotified = max(lastNotified, used)
         }
-        // Only this host knows that the connection is open: it saw the third segment, and another host the answer. The next packet
-        // notifies the others.
-        if !wasShared, phase == .open, self.milestones != milestones { lastNotified = 0 }
+        return !wasShared && phase == .open && self.milestones != milestones
     }
 
     /// Whether all hosts should know the connection. Without an answer, only hosts where the answer may arrive know it. Otherwise a

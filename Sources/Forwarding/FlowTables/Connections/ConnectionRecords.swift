@@ -43,6 +43,8 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     private var cursor: Int32 = 0
     /// Place of the connection that was noted or merged last.
     var last: Int32 = -1
+    /// Whether the connection that was merged last has yet to be announced.
+    package var isLastDue = false
     /// Lifetimes in zones with settings of their own.
     package var lifetimesByZone: [Tag: ConnectionLifetimes] = [:]
     /// Number of connections refused because a limit was reached.

@@ -185,7 +185,7 @@ package struct ConnectionTable: ~Copyable {
             if stamp == slot.pointee.stamp, slot.pointee.tuple == tuple {
                 let wasBlocked = slot.pointee.life.isBlocked
                 records.digest.remove(slot.pointee, now)
-                slot.pointee.life.merge(milestones, used: used)
+                records.isLastDue = slot.pointee.life.merge(milestones, used: used)
                 records.digest.add(slot.pointee, now)
                 countPair(slot)
                 // A row that leaves the connection expired is no news. Many hosts may send one, and a packet waits only a few times.

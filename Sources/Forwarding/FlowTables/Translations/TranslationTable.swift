@@ -193,7 +193,7 @@ package struct TranslationTable: ~Copyable {
             let isOver = isOver(slot, now)
             guard bringBack(slot, nil, now) else { return nil }
             if stamp == slot.pointee.stamp {
-                slot.pointee.life.merge(milestones, used: used)
+                records.isLastDue = slot.pointee.life.merge(milestones, used: used)
             } else {
                 slot.pointee.life = life
                 slot.pointee.stamp = stamp
