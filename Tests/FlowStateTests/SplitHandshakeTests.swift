@@ -23,6 +23,7 @@ import Wire
 
     @Test func `all hosts hear that it is open, without another packet or a comparison`() {
         let hosts = Hosts(3)
+        hosts.run(for: 20_000_000)
         for learned in segment(TCPFlags.syn) { hosts.learn(0, learned, first: [1]) }
         hosts.deliver()
         for learned in segment(TCPFlags.ack) { hosts.learn(0, learned) }
