@@ -11,7 +11,7 @@ import Wire
         source: IPAddress(IPv4Address(bits: 0x0a00_010b)), destination: IPAddress(IPv4Address(bits: 0x0a00_0163)),
         sourcePort: 4000, destinationPort: 80, ipProtocol: IPProtocol.tcp)
 
-    /// What a segment teaches to a device that filters and translates.
+    /// State that a device which filters and translates learns from a segment.
     private func segment(_ flags: UInt16, isReturn: Bool = false) -> [Learned] {
         var reply = tuple.reversed
         reply.destinationPort = 2048

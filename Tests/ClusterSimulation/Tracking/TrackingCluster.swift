@@ -126,7 +126,7 @@ final class TrackingCluster {
         wait(milliseconds: 200)
     }
 
-    /// As a node does after its start. These tables fit into one answer.
+    /// Compares two tables, as a node does after its start. They fit into one answer.
     private func compare(_ own: StateTable, with other: StateTable) throws {
         var news: Set<Tag> = []
         let answer = try StateTable.read(answer: other.answer(own.question(isFull: true, now: now), from: 0, now: now))
