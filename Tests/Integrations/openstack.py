@@ -18,7 +18,7 @@ def pings(host, address, machine=""):
 def traffic(way):
     """Machines as Nova connects them, behind a router. The second host stands for the world outside. Returns the external network."""
     public = create("network", "public --external --provider-network-type flat --provider-physical-network provider/outside")
-    create("subnet", "public --network public --subnet-range 203.0.113.0/24 --no-dhcp")
+    create("subnet", "public --network public --subnet-range 203.0.113.0/24 --no-dhcp --allocation-pool start=203.0.113.2,end=203.0.113.253")
     create("router", "gw --external-gateway public")
     openstack("router add subnet gw web4")
     one, two = json.loads(openstack("port show vm1 -f json")), create("port", "vm2 --network web --host n2")
@@ -54,15 +54,15 @@ def traffic(way):
 
 def shared_address(way, group):
     """A port without a machine reserves an address, which moves between two machines as with keepalived."""
-    create("port", "vip --network web --fixed-ip ip-address=10.0.1.251")
+    shared = create("port", "vip --network web")["fixed_ips"][0]["ip_address"]
     create("security group rule", f"{group} --protocol icmp")
     floating = create("floating ip", "public --port vip")["floating_ip_address"]
     for holder, name, neighbor in (n1, "vm1", n2), (n2, "vm2", n1):
-        openstack(f"port set {name} --allowed-address ip-address=10.0.1.251")
-        holder.run("""ip -n vm route replace default via 10.0.1.1; ip -n vm address add 10.0.1.251/24 dev eth0
-            ip netns exec vm /opt/busybox arping -U -c 2 -I eth0 10.0.1.251 || true""")
-        check(f"{way}: a shared address and its floating one lead to {name}", pings(neighbor, "10.0.1.251", "vm") and pings(n2, floating))
-        holder.run("ip -n vm address delete 10.0.1.251/24 dev eth0")
+        openstack(f"port set {name} --allowed-address ip-address={shared}")
+        holder.run(f"""ip -n vm route replace default via 10.0.1.1; ip -n vm address add {shared}/24 dev eth0
+            ip netns exec vm /opt/busybox arping -U -c 2 -I eth0 {shared} || true""")
+        check(f"{way}: a shared address and its floating one lead to {name}", pings(neighbor, shared, "vm") and pings(n2, floating))
+        holder.run(f"ip -n vm address delete {shared}/24 dev eth0")
 
 
 def objects():
