@@ -22,10 +22,6 @@ import Wire
                 ports: { vm: { host: h1, interface: vm, mac: "0e:00:00:00:01:01", address: 10.0.1.11/24 } }
         """
 
-    private func address(_ text: String) -> IPAddress {
-        IPAddress(text) ?? IPAddress(high: 0, low: 0, family: .ipv4)
-    }
-
     /// Sends a segment, and returns what the machine gets.
     private func send(_ segment: TCPSegment, _ scene: Scene, port: UInt16 = 4000) -> [TCPSegment] {
         scene.datapath.sent.removeAll()

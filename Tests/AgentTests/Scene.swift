@@ -169,3 +169,8 @@ final class Scene {
         }
     }
 }
+
+func address(_ text: String) -> IPAddress {
+    guard let address = IPAddress(text) else { preconditionFailure("no address \(text)") }
+    return address
+}
