@@ -35,5 +35,11 @@ import Wire
             #expect(host.table.connections(limit: 9) { _ in true }.map(\.life.phase) == [.open])
             #expect(host.table.translations(limit: 9) { _ in true }.map(\.life.phase) == [.open])
         }
+        // They heard it once: the next packet announces nothing.
+        var newEntries = NewLogEntries()
+        for learned in segment(TCPFlags.ack) {
+            _ = hosts.hosts[0].table.learn(learned, now: hosts.now, newEntries: &newEntries)
+        }
+        #expect(newEntries.isEmpty)
     }
 }
