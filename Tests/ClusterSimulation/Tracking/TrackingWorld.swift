@@ -237,9 +237,9 @@ package final class TrackingWorld {
 
     /// Nodes take over the connections of these machines. A handshake that datapaths track must outlast that once.
     private func noteTakeover(of isHit: (PortPath) -> Bool) {
-        for (index, one) in connections.enumerated() {
+        for (index, one) in connections.enumerated() where isHit(one.client) || isHit(one.server) {
             if one.reusesPorts || one.sent < 3 && !one.staysTracked { connections[index].isFragile = true }
-            if isHit(one.client) || isHit(one.server) { connections[index].staysTracked = false }
+            connections[index].staysTracked = false
         }
     }
 
