@@ -38,6 +38,8 @@ private struct FrameSearch {
     private(set) var delivered = 0
     private let state = TableState()
     private var hosts: [String: TestHost] = [:]
+    /// What was sent between two addresses. A fault may come from the state that an earlier packet left.
+    private var history: [Set<IPAddress>: [(sender: String, recipe: FrameRecipe)]] = [:]
 
     /// A frame that left by a port.
     private struct Arrival {
@@ -66,7 +68,10 @@ private struct FrameSearch {
         let packets = [first.frames, second.frames]
         if let fault = sharedFlowFault(packets.flatMap(\.self), sender, host) { return "\(fault)\n\(first)\n\(second)" }
         for (recipe, frames) in zip([first, second], packets) {
-            if let fault = send(frames, sender, host) { return "\(fault)\n\(recipe)" }
+            let pair: Set = [recipe.source, recipe.destination]
+            history[pair, default: []].append((sender.path, recipe))
+            guard let fault = send(frames, sender, host) else { continue }
+            return ([fault] + history[pair, default: []].map { "\($0.sender): \($0.recipe)" }).joined(separator: "\n")
         }
         return nil
     }
