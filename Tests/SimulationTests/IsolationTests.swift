@@ -95,6 +95,35 @@ import Wire
         }
     }
 
+    @Test(arguments: [("10.0.1.11", "10.0.1.12"), ("fd00:1::11", "fd00:1::12")])
+    func `a forged answer to a dropped datagram doesn't open a closed group`(_ client: String, _ closed: String) throws
+    {
+        let host = try TestHost(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                securityGroups: { shut: {} }
+                bridges:
+                  b:
+                    ports:
+                      client: { host: h1, interface: i1, mac: "0e:00:00:00:00:01", address: [10.0.1.11/24, "fd00:1::11/64"], security: shut }
+                      closed: { host: h1, interface: i2, mac: "0e:00:00:00:00:02", address: [10.0.1.12/24, "fd00:1::12/64"], security: shut }
+                      free: { host: h1, interface: i3, mac: "0e:00:00:00:00:03" }
+            """)
+        func send(_ sender: String, _ receiver: String, from source: String, to destination: String) -> Carried {
+            let frame = Frame.udp(
+                etherSource: host.mac(sender), etherDestination: host.mac(receiver), source: address(source),
+                destination: address(destination), sourcePort: 4000, destinationPort: 4000, data: [1])
+            return host.carry(frame, at: sender)
+        }
+        #expect(send("t/b/client", "t/b/closed", from: client, to: closed).drop == .filtered)
+        _ = send("t/b/free", "t/b/client", from: closed, to: client)
+        #expect(send("t/b/client", "t/b/closed", from: client, to: closed).drop == .filtered)
+        #expect(send("t/b/closed", "t/b/client", from: closed, to: client).place == "t/b/client")
+        #expect(send("t/b/client", "t/b/closed", from: client, to: closed).place == "t/b/closed")
+    }
+
     @Test func `a packet sent to another MAC doesn't open a closed group`() {
         #expect(drop("lan/bad", as: "10.0.1.11", "lan/good", "10.0.1.13") == nil)
         #expect(drop("lan/bad", as: "10.0.1.11", "lan/shut", "10.0.1.13") == .filtered)

@@ -22,6 +22,7 @@ struct FrameRecipe {
     var claimed = address("::")
     var content = Content.udp
     var ports: (source: UInt16, destination: UInt16) = (0, 0)
+    var tcpFlags: UInt8 = 0x02
     /// Words of IPv4 options, or IPv6 extension headers.
     var extensions = 0
     var split = Split.whole
@@ -34,12 +35,40 @@ struct FrameRecipe {
         for choice in 0..<Self.choices { draw(choice, sender, scene, &random) }
     }
 
+    /// The first packet of a connection to a station.
+    init(
+        from sender: FrameScene.Station, to receiver: FrameScene.Station, _ scene: FrameScene,
+        _ random: inout SeededRandom
+    ) {
+        destination = receiver.addresses.randomElement(using: &random) ?? destination
+        // The source is drawn in the family that it has.
+        source = destination
+        draw(0, sender, scene, &random)
+        content = Bool.random(using: &random) ? .udp : .tcp
+        ports = (UInt16.random(in: 10_000..<60_000, using: &random), 4000)
+    }
+
+    /// A packet of the same connection, in either direction.
+    func continued(by sender: FrameScene.Station, _ scene: FrameScene, _ random: inout SeededRandom) -> Self {
+        var next = self
+        if Bool.random(using: &random) { next.reverse() }
+        next.etherSource = sender.mac
+        // SYN, SYN-ACK, ACK, FIN, RST.
+        next.tcpFlags = [0x02, 0x12, 0x10, 0x11, 0x04].randomElement(using: &random) ?? tcpFlags
+        for choice in [3, 7] { next.draw(choice, sender, scene, &random) }
+        return next
+    }
+
+    private mutating func reverse() {
+        swap(&source, &destination)
+        ports = (ports.destination, ports.source)
+    }
+
     /// A recipe that differs in one choice, or that answers this one.
     func varied(from sender: FrameScene.Station, _ scene: FrameScene, _ random: inout SeededRandom) -> Self {
         var other = self
         if Int.random(in: 0..<6, using: &random) == 0 {
-            swap(&other.source, &other.destination)
-            other.ports = (ports.destination, ports.source)
+            other.reverse()
             other.draw(3, sender, scene, &random)
         } else {
             other.draw(Int.random(in: 0..<Self.choices, using: &random), sender, scene, &random)
@@ -124,7 +153,7 @@ struct FrameRecipe {
             (58, [[type], zeros(7), bytes(claimed), [option, 1], bytes(etherSource.bits, 6)].flatMap(\.self))
         }
         switch content {
-        case .tcp: return (6, [both, zeros(8), [0x50, 2], zeros(18)].flatMap(\.self))
+        case .tcp: return (6, [both, zeros(8), [0x50, tcpFlags], zeros(18)].flatMap(\.self))
         case .echo: return (isV6 ? 58 : 1, [isV6 ? 128 : 8] + zeros(31))
         case .gre: return (47, [0x20, 0, 0x65, 0x58, 0, 0, 0, 16] + zeros(24))
         case .solicitation where isV6: return discovery(135, option: 1)

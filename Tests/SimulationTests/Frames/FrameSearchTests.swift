@@ -13,6 +13,7 @@ import Wire
 @Suite struct FrameSearchTests {
     private static let scenes = ProcessInfo.processInfo.environment["SELVAGE_FRAME_SCENES"].flatMap { Int($0) } ?? 40
     private static let packetsPerScene = 600
+    private static let conversationsPerScene = 30
 
     @Test func `no frame arrives with a forged source, in another network, or in a host's tunnels`() throws {
         let seed = SeededRandom.seed
@@ -29,6 +30,22 @@ import Wire
             delivered += search.delivered
         }
         #expect(delivered > Self.scenes * Self.packetsPerScene / 10, "too few frames arrived: seed \(seed)")
+    }
+
+    @Test func `no sequence of its neighbors' packets opens a closed group`() throws {
+        let seed = SeededRandom.seed
+        var random = SeededRandom(seed: seed)
+        var delivered = 0
+        for number in 0..<Self.scenes {
+            var search = try FrameSearch(FrameScene(seed: random.next()))
+            for _ in 0..<Self.conversationsPerScene {
+                guard let fault = search.tryConversation(&random) else { continue }
+                Issue.record("SELVAGE_SEED=\(seed), scene \(number): \(fault)\n\(search.judge.scene.text)")
+                return
+            }
+            delivered += search.delivered
+        }
+        #expect(delivered > Self.scenes, "too few frames arrived: seed \(seed)")
     }
 }
 
@@ -65,15 +82,33 @@ private struct FrameSearch {
         else { return "the scene has no sender" }
         let first = FrameRecipe(from: sender, scene, &random)
         let second = first.varied(from: sender, scene, &random)
-        let packets = [first.frames, second.frames]
-        if let fault = sharedFlowFault(packets.flatMap(\.self), sender, host) { return "\(fault)\n\(first)\n\(second)" }
-        for (recipe, frames) in zip([first, second], packets) {
-            let pair: Set = [recipe.source, recipe.destination]
-            history[pair, default: []].append((sender.path, recipe))
-            guard let fault = send(frames, sender, host) else { continue }
-            return ([fault] + history[pair, default: []].map { "\($0.sender): \($0.recipe)" }).joined(separator: "\n")
+        let frames = first.frames + second.frames
+        if let fault = sharedFlowFault(frames, sender, host) { return "\(fault)\n\(first)\n\(second)" }
+        return send(first, from: sender) ?? send(second, from: sender)
+    }
+
+    /// Lets the neighbors of a closed machine play both ends of one connection with it. Returns what is wrong.
+    mutating func tryConversation(_ random: inout SeededRandom) -> String? {
+        let scene = judge.scene
+        guard let closed = scene.stations.filter({ $0.group == "shut" }).randomElement(using: &random) else {
+            return nil
+        }
+        let neighbors = scene.stations.filter { $0.network == closed.network && $0.group != "shut" }
+        guard let client = neighbors.randomElement(using: &random) else { return nil }
+        let first = FrameRecipe(from: client, to: closed, scene, &random)
+        for _ in 0..<8 {
+            let sender = Bool.random(using: &random) ? client : neighbors.randomElement(using: &random) ?? client
+            if let fault = send(first.continued(by: sender, scene, &random), from: sender) { return fault }
         }
         return nil
+    }
+
+    private mutating func send(_ recipe: FrameRecipe, from sender: FrameScene.Station) -> String? {
+        guard let host = hosts[sender.host] else { return "\(sender.path) has no host" }
+        let pair: Set = [recipe.source, recipe.destination]
+        history[pair, default: []].append((sender.path, recipe))
+        guard let fault = send(recipe.frames, sender, host) else { return nil }
+        return ([fault] + history[pair, default: []].map { "\($0.sender): \($0.recipe)" }).joined(separator: "\n")
     }
 
     /// Datapaths apply the first frame's flow to all frames that match it, so these must have the same verdict.
