@@ -80,7 +80,7 @@ package struct Simulator: ~Copyable {
     var senderSide = PortSide.unknown
     /// The port whose guard left the packet's addresses unchecked because of its VLAN tag; -1: none.
     var uncheckedPort: Int32 = -1
-    /// New connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
+    /// Connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
     var unvouched: UInt64 = 0
     /// Those of them that are stored after all if the packet reaches a port with their destination.
     var vouchable: UInt64 = 0

@@ -9,10 +9,17 @@ import Wire
 /// All ports of a bridge share its connections, and groups let known connections pass. A machine could begin one by
 /// sending a packet for a guarded address to another MAC, or by sending as that address. So a connection of a guarded
 /// address is stored only if a port with this address vouches for it: by sending the first packet, or by accepting it.
+/// The packet that opens a blocked connection is a first one, too.
 extension Simulator {
+    @inline(__always)
+    mutating func demandVouching(_ tuple: ConnectionTuple, _ place: FilterContext) {
+        let port = portRecords[Int(place.inPort >= 0 ? place.inPort : place.outPort)]
+        if !port.isRouter, bridgeRecords[Int(port.device)].hasGuardedPorts { demandVouching(tuple, on: port.device) }
+    }
+
     /// Notes whether the connection that was proposed last has a guarded address at either end.
     @inline(never)
-    mutating func demandVouching(_ tuple: ConnectionTuple, on bridge: Int32) {
+    private mutating func demandVouching(_ tuple: ConnectionTuple, on bridge: Int32) {
         let bit: UInt64 = 1 << UInt64(verdict.connections.count - 1)
         depend(on: bridgeRecords[Int(bridge)].stationsTag)
         if isForged(tuple.source, on: bridge) {

@@ -63,6 +63,7 @@ extension Simulator {
             let use = ConnectionUse(
                 zone: place.device, tuple: tuple, isNew: false, isReturn: match.isReturn, opensBlocked: match.isBlocked)
             verdict.connections.append(use)
+            if use.opensBlocked { demandVouching(tuple, place) }
             if isTracing { noteState(match.isReturn ? "established, return" : "established", tuple, place) }
             return kind(of: use, place)
         }
@@ -77,8 +78,7 @@ extension Simulator {
         if isTracing { noteState(begins ? "new" : "invalid", tuple, place) }
         guard begins else { return .invalid }
         verdict.connections.append(ConnectionUse(zone: place.device, tuple: tuple, isNew: true, isReturn: false))
-        let port = portRecords[Int(place.inPort >= 0 ? place.inPort : place.outPort)]
-        if !port.isRouter, bridgeRecords[Int(port.device)].hasGuardedPorts { demandVouching(tuple, on: port.device) }
+        demandVouching(tuple, place)
         return .new
     }
 
