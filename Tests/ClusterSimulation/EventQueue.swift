@@ -6,6 +6,7 @@ struct EventQueue<Event> {
     private var next: UInt64 = 0
 
     var isEmpty: Bool { heap.isEmpty }
+    var count: Int { heap.count }
 
     mutating func add(_ event: Event, at time: UInt64) {
         heap.append((time, next, event))

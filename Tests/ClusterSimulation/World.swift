@@ -42,6 +42,8 @@ package final class World {
     static let tick: UInt64 = 10_000
     static let faultyTime: UInt64 = 6_000_000
     static let quietTime: UInt64 = 6_000_000
+    /// Events that wait at one time. A life with a storm of messages would never end.
+    static let mostEvents = 100_000
 
     var now: UInt64 = 0
     var events = EventQueue<Event>()
@@ -145,6 +147,7 @@ package final class World {
         while !isOver, invariants.violation == nil, let (time, event) = events.take() {
             now = time
             handle(event)
+            if events.count > World.mostEvents { invariants.fail("messages multiply: \(event)") }
         }
         if invariants.violation == nil { checkHistories() }
         return Outcome(violation: invariants.violation, counts: counts)

@@ -14,6 +14,7 @@ private struct Member {
         var options = RaftOptions()
         options.electionTicks = 10
         options.heartbeatTicks = 2
+        options.trailingEntries = 0
         options.faults = faults
         var entries = [Entry(term: 1, index: 1, content: .members(Members(voters: ids)))]
         for (offset, term) in terms.enumerated() {
@@ -64,6 +65,39 @@ private struct Member {
         member.receive(2, term: 3, .heartbeat(commit: 2, round: 0))
         #expect(member.raft.commit == 0)
         #expect(member.sent.contains { $0.body == .refused(previous: 0, hint: LogPosition(term: 2, index: 2)) })
+    }
+
+    @Test func `a probe that a restored member refuses isn't repeated at once`() {
+        var member = Member(of: 3)
+        member.elect()
+        member.receive(2, term: 2, .appended(2))
+        member.step(.propose([[1]], number: 1))
+        member.step(.propose([[2]], number: 2))
+        let last = LogPosition(term: 1, index: 1)
+        member.receive(2, term: 2, .refused(previous: 3, hint: last))
+        #expect(member.sent.count == 1)
+        member.receive(2, term: 2, .refused(previous: 2, hint: last))
+        #expect(member.sent.isEmpty)
+        member.receive(2, term: 2, .refused(previous: 0, hint: last))
+        #expect(member.sent.count == 1, "it has told of its loss")
+    }
+
+    @Test func `a chunk that is answered twice is followed by one chunk`() {
+        var member = Member(of: 3)
+        member.elect()
+        member.receive(2, term: 2, .appended(2))
+        member.step(.compact(2))
+        member.step(.tick)
+        member.receive(3, term: 2, .heartbeatAnswer(round: 0))
+        let position = LogPosition(term: 2, index: 2)
+        member.step(.opened(SnapshotInfo(position: position, members: member.raft.members), to: NodeID(3)))
+        func offsets(after next: UInt64) -> [UInt64] {
+            member.receive(3, term: 2, .chunkAnswer(position, next: next))
+            return member.effects.compactMap { if case .readChunk(_, _, let offset, _) = $0 { offset } else { nil } }
+        }
+        #expect(offsets(after: 100) == [100])
+        #expect(offsets(after: 100).isEmpty)
+        #expect(offsets(after: 0) == [0], "the receiver has restarted")
     }
 
     @Test func `a restored member votes only for the best log of all voters`() {

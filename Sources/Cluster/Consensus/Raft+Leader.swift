@@ -153,12 +153,11 @@ extension Raft {
         guard var known = progress[peer] else { return }
         known.isActive = true
         known.silence = 0
+        // The refusal is outdated, or the member was restored and has yet to say so. It would refuse the next probe, too.
+        if previous <= known.match { return }
         switch known.mode {
         case .snapshot: return
-        case .replicate:
-            // An outdated refusal: the member has accepted later entries since.
-            if previous <= known.match { return }
-            known.becomeProbe(leaks: has(.leaksInflight))
+        case .replicate: known.becomeProbe(leaks: has(.leaksInflight))
         case .probe:
             if previous != known.next - 1 { return }
             let agreed = log.lastPlace(upTo: hint.index, term: hint.term)

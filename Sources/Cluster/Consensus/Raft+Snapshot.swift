@@ -45,10 +45,13 @@ extension Raft {
         else { return }
         known.isActive = true
         known.silence = 0
-        // The same offset again is a late answer, not progress. A receiver that restarted reports a lower offset.
-        if next != before { known.beatsWithoutProgress = 0 }
-        known.mode = .snapshot(info, next: next)
-        known.isWaiting = false
+        // The same offset again answers a repeated chunk. Sending on it would repeat all later chunks, too. A receiver that
+        // restarted reports a lower offset.
+        if next != before {
+            known.beatsWithoutProgress = 0
+            known.mode = .snapshot(info, next: next)
+            known.isWaiting = false
+        }
         continueSnapshot(peer, &known, &effects)
         progress[peer] = known
     }
