@@ -34,7 +34,7 @@ extension SimCommand {
         "staysJoint": 2,
         "stopsWithoutSweep": 11,
         "takesAnyAnswer": 1,
-        "truncatesWhatAgrees": 9,
+        "truncatesWhatAgrees": 7,
         "trustsSuccessor": 1,
         "votesAfterRestore": 178,
         "votesBeforeWriting": 384,
