@@ -55,7 +55,7 @@ private struct FrameSearch {
     private(set) var delivered = 0
     private let state = TableState()
     private var hosts: [String: TestHost] = [:]
-    /// What was sent between two addresses. A fault may come from the state that an earlier packet left.
+    /// The packets of each pair of addresses. A fault may come from the state that an earlier packet left.
     private var history: [Set<IPAddress>: [(sender: String, recipe: FrameRecipe)]] = [:]
 
     /// A frame that left by a port.
