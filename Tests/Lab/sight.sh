@@ -46,6 +46,8 @@ up
 at acme/db/sql1 python3 "$work/tracking.py" serve >"$work/server" 2>&1 &
 says "$work/server" ready 60 || fail "no server"
 quietly at acme/web/vm1 ping -c 1 -w 10 10.0.1.1 || fail "no gateway"
+# Only 16 packets wait for a neighbor, and no rule sees the others. So the router must know the MAC before a burst is counted.
+quietly at acme/web/vm1 python3 "$work/tracking.py" many 10.0.2.21 1 || fail "no connection"
 (cd "$work" && quietly s cluster certs --issue unused --role viewer && mv authorities.pem ca.pem) || fail "no authorities"
 for role in viewer tenant:acme; do s cluster keys create "${role#*:}" --role $role >"$work/${role#*:}.key" 2>/dev/null || fail "no key"; done
 as() { at h2 env SELVAGE_SERVER=192.0.2.2 SELVAGE_CA="$work/ca.pem" SELVAGE_ACCESS_KEY="$work/$1.key" "$selvage" "${@:2}"; }
