@@ -66,16 +66,19 @@ done
 counts() { for number in 1 2 3; do at shop/internet/client curl -sS -m 5 "http://10.0.1.1$number:8081/count"; echo; done | tr '\n' ' '; }
 
 # As many connections as there is time for, each request its own.
-at shop/internet/client wrk -t 1 -c 16 -d 4 -H 'Connection: close' http://203.0.113.10/ >"$work/out" 2>&1 || fail wrk
+at_once=16
+at shop/internet/client wrk -t 1 -c $at_once -d 4 -H 'Connection: close' http://203.0.113.10/ >"$work/out" 2>&1 || fail wrk
 grep -q 'Socket errors' "$work/out" && fail "wrk saw errors"
 grep -E 'requests in|Requests/sec' "$work/out"
 read -r -a got <<<"$(counts)"
 sum=$((got[0] + got[1] + got[2]))
 echo "connections ${got[*]}"
 [ $sum -gt "${LEAST:-1000}" ] || fail "$sum connections"
+# Connections that are under way when wrk ends aren't counted, and all of them may wait for the slowest member.
 for place in 0 1 2; do
     weight=$((place == 1 ? 2 : 1))
-    awk -v got="${got[$place]}" -v want=$((sum * weight)) 'BEGIN { exit !(got >= 0.95 * want / 4 && got <= 1.05 * want / 4) }' ||
+    awk -v got="${got[$place]}" -v want=$((sum * weight / 4)) -v uncounted=$at_once \
+        'BEGIN { off = got > want ? got - want : want - got; exit !(off <= 0.05 * want || off <= uncounted) }' ||
         fail "www$((place + 1)) got ${got[$place]} of $sum"
 done
 
