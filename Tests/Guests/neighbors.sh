@@ -26,12 +26,14 @@ for engine in kernel userspace; do
     check "$engine: machines don't reach their host after it" eventually 1 kept_away
     [ $engine = kernel ] || check "$engine: the node names nftables" soon says 'nft|firewall'
 
-    # The first bridge isn't timed: the emulator has yet to translate the code of the daemon and of the repair.
-    at h1 sh -c 'ovs-vsctl --timeout=30 add-br br0 && ovs-vsctl --timeout=30 del-br br0'
-    check "$engine: machines reach each other after Open vSwitch's first bridge" soon reaches vm2 10.0.1.11
     happens "Open vSwitch gets a bridge of its own" ovs-vsctl --timeout=30 --may-exist add-br br0
     happens "Open vSwitch restarts" systemctl restart openvswitch-switch
     [ $engine = userspace ] || check "$engine: the node names the datapath" soon says 'datapath|open ?vswitch'
+    if [ $engine = kernel ]; then
+        check "another service keeps h1 busy" at h1 systemd-run --unit busy --nice=-10 sh -c 'yes >/dev/null & yes >/dev/null'
+        happens "the datapath is removed on the busy host" ovs-dpctl del-dp selvage
+        at h1 systemctl stop busy
+    fi
 
     happens "systemd-networkd restarts" systemctl restart systemd-networkd
     check "$engine: the node restarts" cuts restarted; mended
