@@ -25,8 +25,11 @@ import threading
 import time
 
 from cluster import Cluster, Refused, wait_for
+from formats import command_format
 from hosts import isolate
 
+# The first command format that stores callers and revocations.
+CALLER_FORMAT = 5
 UPLINK = """
 tenants:
   edge:
@@ -413,16 +416,17 @@ def newer_snapshot(c):
 
 
 def old_command_saves(c, command):
-    """an old command saves a snapshot that this version restores, and refuses to restore it"""
+    """an old command saves a snapshot that this version restores; before 0.4.0, it refuses to restore it"""
     old, file = Cluster(command, tempfile.mkdtemp(dir=c.directory), 17900), f"{c.directory}/old.snap"
     status = c.status("n1")
     assert f"revision {status['revision']}," in old.run("cluster", "snapshot", "save", file, "--socket", c.socket("n1"))
     equal(json.loads(c.run("cluster", "snapshot", "inspect", file, "--json"))["nodes"], "n1, n2, n3")
-    fails(lambda: old.run("cluster", "snapshot", "restore", file, *old.place("r0")))
-    # With a name, it can't be kept from writing the files of an empty cluster. That must not run.
-    old.run("cluster", "snapshot", "restore", file, "--cluster", "named", *old.place("r2"))
-    node = [command, "node", "--data", old.data("r2"), "--socket", old.socket("r2"), "--datapath", "userspace"]
-    assert subprocess.run(node, capture_output=True, timeout=30, check=False).returncode != 0
+    if command_format(command) < CALLER_FORMAT:
+        fails(lambda: old.run("cluster", "snapshot", "restore", file, *old.place("r0")))
+        # With a name, it can't be kept from writing the files of an empty cluster. That must not run.
+        old.run("cluster", "snapshot", "restore", file, "--cluster", "named", *old.place("r2"))
+        node = [command, "node", "--data", old.data("r2"), "--socket", old.socket("r2"), "--datapath", "userspace"]
+        assert subprocess.run(node, capture_output=True, timeout=30, check=False).returncode != 0
     old.binary = c.binary
     old.run("cluster", "snapshot", "restore", file, *old.place("r1"))
     try:
@@ -539,7 +543,8 @@ try:
         run(one, cluster)
     for older in OLDER:
         run(old_command_saves, cluster, older)
-        run(unfinished_upgrade, cluster, older)
+        if command_format(older) < CALLER_FORMAT:
+            run(unfinished_upgrade, cluster, older)
     for one in learner_removed, voter_removed, revocation_lasts, authority_ended, rotation_done:
         run(one, cluster)
 finally:

@@ -75,7 +75,11 @@ def compare(c, node, release, of_cluster):
         if status != 200:
             problems.append(f"{path}: status {status}")
             continue
-        problems += differences(json.loads(file.read_text()), found, path, VOLATILE if path == "/v1/cluster" else ())
+        recorded = json.loads(file.read_text())
+        if path == "/v1/cluster/clients":
+            # Client certificates last 825 days at most, and expired ones aren't listed.
+            recorded = [client for client in recorded if client["expires"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())]
+        problems += differences(recorded, found, path, VOLATILE if path == "/v1/cluster" else ())
     return problems
 
 

@@ -15,6 +15,7 @@ import tempfile
 import threading
 
 from cluster import Refused, wait_for
+from formats import command_format
 from hosts import Hosts, isolate
 from old_commands import use_old_command
 from pings import Pings
@@ -117,7 +118,10 @@ def upgrade(c, writer, machine, new, old):
         writer.goes_on(f"with {name} new")
         if name == "n2" and old != new:
             wait_for(lambda: sum(n["version"] == c.version for n in c.status("n1")["nodes"]) == 2, 20, "n2 tells its version")
-            refused(c, "n1", "n3 runs")
+            if command_format(old) < command_format(new):
+                refused(c, "n1", "n3 runs")
+            else:
+                assert not c.status("n1").get("upgrade"), "an upgrade is pending, although both versions have one format"
             # n1 has a machine, so its node leaves a stand-in that the older one doesn't know.
             restart(c, "n1", old)
             writer.goes_on("with n1 as it was")

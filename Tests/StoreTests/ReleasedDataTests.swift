@@ -26,7 +26,9 @@ import Topology
         return state
     }
 
-    @Test func `the releases with files are among them`() { #expect(Releases.all.starts(with: ["0.2.0", "0.3.0"])) }
+    @Test func `the releases with files are among them`() {
+        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0"]))
+    }
 
     @Test(arguments: Releases.all) func `log, state and snapshot of a release hold what it exported`(
         _ release: String

@@ -22,6 +22,7 @@ tenants:
         ports:
           vm1: { inbound: guard }
           vm2: {}
+          spare: {}
           lost: { host: h1, interface: nothere }
           chained: { services: [{ through: [line/inside, line/outside] }] }
       line: { ports: [inside, outside] }

@@ -33,14 +33,15 @@ from cluster import Cluster, UnixConnection, wait_for  # noqa: E402
 
 VERSIONS = [line.split()[0] for line in (here / "../../RELEASES").read_text().splitlines() if line[:1].isdigit()]
 # How long a lab is watched for fields that appear with time. `check` stops as soon as it has seen all of the list.
-WRITE_SECONDS, CHECK_SECONDS = 12, 15
+WRITE_SECONDS, CHECK_SECONDS = 12, 120
 
 # What `selvage get` lists.
 KINDS = "bridges routers ports hosts zones chains port-groups address-groups security-groups pools mirrors tenants nodes".split()
+KINDS += ["tenant-defaults", "expectations"]
 
 # Lines that come from `of_changes`, and fields of its output that are there only at times.
 OF_CHANGES = re.compile(
-    "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|cluster (init|join|recover|upgrade|promote|demote"
+    "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|history|undo|confirm|use|cluster (renumber|init|join|recover|upgrade|promote|demote"
     "|transfer|remove|keys delete|snapshot save|snapshot restore)) ")
 TRANSIENT = ("gossip", "lastContactSeconds", "matchIndex", "replication", "problem", "wait.applied[]", "wait.lagging[]", "wait.unreachable[]")
 
@@ -578,6 +579,10 @@ class Lab:
             event["object"] = {"name": event.get("object", {}).get("name", "")}
             yield from (f"output selvage watch {field}" for field in fields_of(event))
 
+    def connection(self):
+        """A tracked TCP connection, as `selvage state end` takes it."""
+        return wait_for(lambda: re.search(r"tcp [\d.:]+ > [\d.:]+", self.run("state", "list").stdout), 30, "a connection")[0]
+
     def configuration(self):
         """Output that depends on the configuration alone."""
         paper, saved = str(here / "paper.yaml"), f"{self.directory}/snapshot"
@@ -596,6 +601,17 @@ class Lab:
         done = subprocess.run([self.binary, "cluster", "snapshot", "inspect", saved, "-o", "json"], capture_output=True, timeout=10)
         yield from (f"output selvage cluster snapshot inspect -o json {field}" for field in fields_of(json.loads(done.stdout)))
         yield from self.show("lab check --json")
+        yield from self.show("state end -o json", self.connection(), "--tenant", "acme")
+        yield from self.show("reach -o json", "--tenant", "acme")
+        yield from self.show("doctor -o json")
+        wait_for(lambda: json.loads(self.run("observe", "acme/web/vm1", "tcp", "--json").stdout)["items"], 30, "observed packets")
+        yield from self.show("observe -o json", "acme/web/vm1", "tcp")
+        for name, *more in ("attach", "acme/web"), ("detach", "acme/web"):
+            yield from self.show(f"{name} -o json", *more, "--socket", self.socket("h1"))
+        subprocess.run([self.binary, "lab", "exec", "--lab", self.name, "h1", "--", *"ip link add spare up type veth".split()], check=True)
+        self.run("bind", "acme/web/spare", "h1", "spare", "--wait", "--wait-seconds", "1")
+        self.run("unbind", "acme/web/spare", "--wait")
+        yield from self.show("release -o json", "h1", "spare")
         yield from self.show("state diff --json", "h1", "h1")
         yield from events_of(self.get("h1", "/v1/watch?revision=1&seconds=0"))
         yield from self.events()
@@ -680,10 +696,14 @@ def of_lab(binary, directory, released):
         wanted = {line for line in released if re.match(r"output|metric|label|answer GET /v1/node/|exit selvage cluster \w+ with", line)}
         wanted -= {line for line in released if re.match(r"answer GET /v1/node/\w+ (\d+ application|200 any)", line)}
         wanted -= {line for line in released if OF_CHANGES.match(line)}
+        described = {plain(line) for line in api(json.loads(lab.get("h1", "/v1/openapi.json")))}
+        wanted = {line for line in wanted if not keeps(line, described)}
         end = time.monotonic() + (CHECK_SECONDS if released else WRITE_SECONDS)
         while time.monotonic() < end:
+            # Connections expire within seconds, so each round makes new ones.
+            lab.run("lab", "check")
             facts.update(lab.state())
-            if released and wanted <= facts:
+            if released and all(keeps(line, facts) for line in wanted):
                 break
     finally:
         lab.down()
@@ -726,8 +746,16 @@ def of_changes(binary, directory, _):
         show("migrate", "far/default/spare", "h2")
         show("unbind", "far/default/spare")
         show("delete", "bridge", "far/default", "--cascade")
+        trial = str(json.loads(cluster.ask("n1", "apply", manifest, "--confirm", "600", "-o", "json"))["revision"])
+        show("history")
+        show("confirm", trial)
+        show("undo", trial)
         cluster.ask("n1", "cluster", "keys", "create", "reader")
         show("cluster keys delete", "reader")
+        pathlib.Path(work, "key").write_text(cluster.ask("n1", "cluster", "keys", "create", "remote"))
+        server = ["--server", f"127.0.0.1:{cluster.ports['n1'][1]}", "--ca", f"{cluster.data('n1')}/authorities.pem", "--access-key", f"{work}/key"]
+        chosen = subprocess.check_output([binary, "use", *server, "-o", "json"], env={**os.environ, "HOME": work, "XDG_CONFIG_HOME": work})
+        facts.update(f"output selvage use -o json {field}" for field in fields_of(json.loads(chosen)))
         show("cluster snapshot save", saved)
         show("cluster upgrade", "--yes")
         show("cluster join", cluster.ask("n1", "cluster", "token", "--role", "learner"), *place("n2"), node=None)
@@ -743,6 +771,7 @@ def of_changes(binary, directory, _):
         cluster.stop()
         identity = json.loads(pathlib.Path(cluster.data("n1"), "node.json").read_text())
         show("cluster recover", "--data", cluster.data("n1"), "--cluster", identity["cluster"], "--force", node=None)
+        show("cluster renumber", "n1=127.0.0.2", "--data", cluster.data("n1"), "--any-address", node=None)
         show("cluster snapshot restore", saved, *place("n3"), node=None)
     finally:
         cluster.stop()

@@ -285,7 +285,12 @@ tenants:
         links: [{ bridge: web }]
         near: true
         outside: hosts
-        reach: [10.20.0.0/24, { to: 192.0.2.11, protocol: tcp, port: [22, 80-89] }]
+        reach:
+          - 10.20.0.0/24
+          - { to: 192.0.2.11, protocol: tcp, port: [22, 80-89] }
+          - { to: 192.0.2.11, protocol: udp, port: 53 }
+          - { to: 192.0.2.11, protocol: sctp, port: 5000 }
         publish:
           - { port: 80, pool: www }
           - { protocol: udp, port: 5000-5009, to: web/vm, target: 6000, hosts: [h1], address: 192.0.2.11 }
+          - { protocol: sctp, port: 7000, to: web/vm }

@@ -38,15 +38,15 @@ TEN_YEARS = str(3650 * 86400)
 # Formats by kind of object, see Sources/Model/Topology/Frozen. The number of a kind is its code in the database.
 # Ports that a manifest binds have format 14. The files of 0.2.0 have the same ports in formats 7 to 12.
 FORMATS = {
-    1: ("bridge", {1, 2, 3, 4, 5, 6, 15}), 2: ("router", {1, 2, 3, 4, 5, 13}), 3: ("port", {1, 2, 3, 5, 14, 15}),
-    4: ("host", {1, 2}), 5: ("zone", {1}), 6: ("chain", {1}), 7: ("port group", {1, 4}), 8: ("address group", {1}),
+    1: ("bridge", {1, 2, 3, 4, 5, 6, 15}), 2: ("router", {1, 2, 3, 4, 5, 13, 15}), 3: ("port", {1, 2, 3, 5, 14, 15}),
+    4: ("host", {1, 2, 15}), 5: ("zone", {1, 15}), 6: ("chain", {1}), 7: ("port group", {1, 4}), 8: ("address group", {1}),
     9: ("security group", {1}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14}), 12: ("mirror", {1, 2}),
-    13: ("resource of Neutron", {15}),
+    13: ("resource of Neutron", {15}), 14: ("tenant default", {15}), 15: ("expectation", {15}),
 }
 # Kinds of rows of state.db, see RowKey in Sources/Cluster/Store/State/ClusterState+Rows.swift.
 ROWS = {
     0: "position", 1: "counters", 2: "cluster", 3: "object", 4: "node", 5: "removed node", 6: "token", 7: "authority", 8: "key",
-    9: "session", 10: "lease", 11: "answer", 12: "state key",
+    9: "session", 10: "lease", 11: "answer", 12: "state key", 13: "client certificate", 14: "known secrets", 15: "change", 16: "trial",
 }
 # Conditions of rules, which the API describes by no list. All but the last three can be inverted.
 CONDITIONS = (
@@ -56,10 +56,15 @@ CONDITION_VALUES = {
     "fragment": {"any", "unfragmented", "header", "nonheader"}, "state": {"new", "established", "related", "invalid"},
     "direction": {"forward", "return"}}
 ACTIONS = {"accept", "drop", "reject", "return", "continue", "log", "jump", "dnat", "snat", "masquerade"}
-# Described by the API, and in none of its answers: a default.
-UNSAID = {"ports.daemon: bird"}
+# Described by the API, and in none of its answers: a default, or a step that passes within seconds.
+UNSAID = {
+    "ports.daemon: bird", "routers.near: False", "routers.outside: none", "routers.publish.protocol: tcp", "bridges.novaMetadata: False",
+    "zones.encrypt: False", "zones.encryption: off", "zones.encryption: accepting", "zones.encryption: sending"}
 # Lists of the API that are not about stored data.
-NOT_STORED = ("/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces")
+NOT_STORED = (
+    "/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces", "/v1/capture", "/v1/leases",
+    "/v1/map", "/v1/observe", "/v1/overview", "/v1/port-status", "/v1/reach", "/v1/routes", "/v1/rule-counts", "/v1/search",
+    "/v1/session", "/v1/traffic", "/v1/vips")
 # Joins a group of each family and stays in it.
 JOIN = """
 import socket, struct, time
@@ -149,9 +154,9 @@ def connect_machines(c):
     """Stores what manifests don't have: a container's settings, a learned MAC, and resources of Neutron."""
     container = {
         "owner": "cni", "host": "h1", "interface": "sv1", "keep": 60, "next": {"host": "h2", "interface": "sv1"},
-        "addresses": ["10.0.1.60/24"],
+        "addresses": ["10.0.1.60/24"], "container": "0123456789ab",
         "published": [{"protocol": "udp", "address": "192.0.2.1", "port": 53, "target": 5353},
-                      {"protocol": "tcp", "port": 80, "target": 8080}, {"protocol": "sctp", "port": 5000, "target": 5000}]}
+                      {"protocol": "tcp", "port": 80, "target": 8080, "count": 2}, {"protocol": "sctp", "port": 5000, "target": 5000}]}
     answer = c.request("n1", "PUT", "/v1/ports/acme/web/container", container)
     assert answer[0] == 201, answer
 
@@ -172,9 +177,39 @@ def connect_machines(c):
         return answer[kind]["id"]
 
     network = create("network", name="private")
-    create("subnet", network_id=network, cidr="10.30.0.0/24", ip_version=4)
-    create("port", network_id=network)
-    create("router", name="edge")
+    made = {"networks": network, "subnets": create("subnet", network_id=network, cidr="10.30.0.0/24", ip_version=4),
+            "ports": create("port", network_id=network, port_security_enabled=False), "routers": create("router", name="edge")}
+
+    # Only Neutron's driver stores Nova's settings, and a cluster can't have both: the driver brings the same resources back.
+    scopes = [{"collection": kind, "filter": {"id": name}, "items": [c.get("n1", f"/neutron/v2.0/{kind}/{name}")[1][kind[:-1]]]}
+              for kind, name in made.items()]
+    for kind, name in reversed(made.items()):
+        assert c.request("n1", "DELETE", f"/neutron/v2.0/{kind}/{name}")[0] == 204
+    settings = {"interval": 86400, "nova": {"host": "192.0.2.9", "port": 8775, "secret": "s3cret"}}
+    status, answer = c.request("n1", "POST", "/neutron/mirror", {"settings": settings, "scopes": scopes})
+    assert status == 200 and not answer["refused"], answer
+
+
+def use_credentials(c):
+    """Stores client certificates, a revocation, the last use of a key, and an expectation that a tenant wrote."""
+    for name, role in ("alice", "operator"), ("revoked", "tenant:acme"):
+        c.ask("n1", "cluster", "certs", "--issue", name, "--role", role, "--days", "825", "--out", c.directory)
+    c.ask("n1", "cluster", "certs", "--revoke", "revoked")
+    key, manifest = pathlib.Path(c.directory, "own.key"), pathlib.Path(c.directory, "own.yaml")
+    key.write_text(c.ask("n1", "cluster", "keys", "create", "own", "--role", "tenant:own"))
+    manifest.write_text("tenants: { own: { securityGroups: { closed: {} }, expect: [outside cannot reach group closed] } }")
+    c.run("apply", manifest, "--server", f"127.0.0.1:{c.ports['n1'][1]}", "--ca", f"{c.directory}/authorities.pem", "--access-key", key)
+    wait_for(lambda: any("lastUsed" in key for key in c.get("n1", "/v1/cluster/keys")[1]), 120, "the last use of a key")
+
+
+def try_changes(c):
+    """Stores three changes made with --confirm: one confirmed, one undone, and one that still waits."""
+    for tenant, ending in ("confirmed", "confirm"), ("undone", "undo"), ("waiting", None):
+        manifest = pathlib.Path(c.directory, "trial.yaml")
+        manifest.write_text(f"tenants: {{ {tenant}: {{ bridges: {{ web: {{}} }} }} }}")
+        plan = json.loads(c.ask("n1", "apply", manifest, "--confirm", "86400", "--json"))
+        if ending:
+            c.ask("n1", ending, str(plan["revision"]))
 
 
 def history(c):
@@ -274,6 +309,8 @@ def record_cluster(binary, directory):
         c = Cluster(binary, work)
         try:
             history(c)
+            use_credentials(c)
+            try_changes(c)
             refuse(c)
             index = c.status("n1")["appliedIndex"]
             c.ask("n1", "cluster", "snapshot", "save", str(directory / "snapshot.snap"))
@@ -333,7 +370,7 @@ def check_fields(api, directory):
             missing.append(f"{place}: {not values[0]}")
         missing.extend(f"{place}: {value}" for value in schema.get("enum", []) if value not in values)
 
-    lists = {path: json.loads(path.read_text()) for path in (directory / "v1").glob("*.json") if path.name != "cluster.json"}
+    lists = {path: json.loads(path.read_text()) for path in (directory / "v1").glob("*.json") if path.stem not in ("cluster", "history")}
     for path, answer in lists.items():
         get = api["paths"][f"/v1/{path.stem}"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
         page = api["components"]["schemas"][get["$ref"].rsplit("/", 1)[1]]

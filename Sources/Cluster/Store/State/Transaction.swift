@@ -11,10 +11,12 @@ package struct Transaction: Sendable, Equatable {
     ///
     /// The declarations of kinds and fields raise it by their `since`.
     package static let format = ObjectKind.all.reduce(callerFormat) { max($0, $1.newestFormat) }
-    /// The first format whose commands name their caller; the one of version 0.4.0.
+    /// The first format whose commands name their caller.
     package static let callerFormat: UInt8 = 5
     /// The format of version 0.3.0.
     static let formatOfVersion3: UInt8 = 4
+    /// The format of version 0.4.0.
+    private static let formatOfVersion4: UInt8 = 9
     /// The first format with flow state keys.
     package static let stateKeysFormat: UInt8 = 2
     /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
@@ -27,6 +29,7 @@ package struct Transaction: Sendable, Equatable {
         switch (parts.first ?? 0, parts.dropFirst().first ?? 0) {
         case (0, ..<3): return baseFormat
         case (0, 3): return formatOfVersion3
+        case (0, 4): return formatOfVersion4
         default: return format
         }
     }
