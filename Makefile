@@ -71,8 +71,8 @@ lint:                ## formatting and file rules; shellcheck, ruff and mypy for
 		{ print FILENAME ":" FNR ": say above it what this type is for"; bad = 1 } !/^ *@/ { above = $$0 } END { exit bad }'
 
 examples: build setup-test   ## every example in a lab, with real clients, as this user and as an unprivileged one
-	$(if $(filter alone,$(PART)),@true,Tests/Lab/runner-test.sh $(abspath $(BIN)))
-	Tests/Lab/run.sh $(abspath $(BIN)) $(or $(PART),all) $(DEPTH)
+	$(if $(filter alone,$(PART)),@true,Tests/System/Lab/runner-test.sh $(abspath $(BIN)))
+	Tests/System/Lab/run.sh $(abspath $(BIN)) $(or $(PART),all) $(DEPTH)
 
 sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clusters from FROM on, and known bugs that must show
 	$(BUILD) --product selvage-sim
@@ -90,77 +90,77 @@ sim: setup-build     ## SEEDS (500) and FLOW_SEEDS (30) lives of simulated clust
 
 floors: build setup-test     ## what a simulated packet costs, and a node's memory, against the committed figures
 	$(if $(BUILT),@true,$(BUILD) --product selvage-sim)
-	/usr/bin/python3 Tests/Floors/floors.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-sim)
+	/usr/bin/python3 Tests/System/Floors/floors.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-sim)
 
 cluster: build setup-test    ## real nodes; founding, failing, strangers, recovery, the service; WRITES (2000) while nodes are killed
 	@$(MAKE) --jobs 2 --output-sync=line cluster-life cluster-troubles
 
 # Both wait most of the time, so they run beside each other.
 cluster-troubles:
-	/usr/bin/python3 Tests/Cluster/clocks.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/disks.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/doctor.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/small.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
-	/usr/bin/python3 Tests/Cluster/blocking.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/outside.py $(abspath $(BIN))
-	$(if $(DEPTH),/usr/bin/python3 Tests/Cluster/outside.py $(abspath $(BIN)) crowd)
-	/usr/bin/python3 Tests/Cluster/published.py $(abspath $(BIN))
-	$(if $(DEPTH),ROUNDS=100 )/usr/bin/python3 Tests/Cluster/exits.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/clocks.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/disks.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/doctor.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/small.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/renumber.py $(abspath $(BIN)) $(DEPTH)
+	/usr/bin/python3 Tests/System/Cluster/blocking.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/outside.py $(abspath $(BIN))
+	$(if $(DEPTH),/usr/bin/python3 Tests/System/Cluster/outside.py $(abspath $(BIN)) crowd)
+	/usr/bin/python3 Tests/System/Cluster/published.py $(abspath $(BIN))
+	$(if $(DEPTH),ROUNDS=100 )/usr/bin/python3 Tests/System/Cluster/exits.py $(abspath $(BIN))
 
 cluster-life:
-	/usr/bin/python3 Tests/Cluster/life.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/clients.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/credentials.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/tenants.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/released.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Surface/surface.py check $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/commands.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/manual.py $(abspath $(BIN))
-	Tests/Cluster/service.sh $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/upgrade.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
+	/usr/bin/python3 Tests/System/Cluster/life.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/clients.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/credentials.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/tenants.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/released.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/Compatibility/Surface/surface.py check $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/commands.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/manual.py $(abspath $(BIN))
+	Tests/System/Cluster/service.sh $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/upgrade.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/kill.py $(abspath $(BIN)) --writes $(WRITES)
 
 console: build setup-test    ## the console in Chromium, against a lab (PART=SCENE for one)
-	Tests/Console/run console $(abspath $(BIN)) $(PART)
+	Tests/System/Console/run console $(abspath $(BIN)) $(PART)
 
 encryption: build setup-test ## encrypted tunnels of the userspace engine, watched at the switch (PART=SCENE for one)
-	/usr/bin/python3 -B Tests/Encryption/encryption.py $(abspath $(BIN)) $(PART)
-	$(if $(DEPTH),STEADY_SECONDS=120 /usr/bin/python3 -B Tests/Encryption/encryption.py $(abspath $(BIN)) sites)
+	/usr/bin/python3 -B Tests/System/Encryption/encryption.py $(abspath $(BIN)) $(PART)
+	$(if $(DEPTH),STEADY_SECONDS=120 /usr/bin/python3 -B Tests/System/Encryption/encryption.py $(abspath $(BIN)) sites)
 
 mishaps: build setup-test    ## labs whose hosts, cables, clocks and disks fail by a seeded schedule (MISHAPS="SEED...")
-	/usr/bin/python3 -B Tests/Mishaps/mishaps.py $(abspath $(BIN)) $(MISHAPS)
+	/usr/bin/python3 -B Tests/System/Mishaps/mishaps.py $(abspath $(BIN)) $(MISHAPS)
 
 package: build setup-test    ## the Debian package in containers: install, plugins, purge
-	/usr/bin/python3 Tests/Integrations/package.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Integrations/cloud_calls.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Integrations/package.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Integrations/cloud_calls.py $(abspath $(BIN))
 
 upgrade: build setup-test    ## hosts of each release, built from history, that are upgraded under load. The kernel's engine needs root
-	Tests/Cluster/upgrades.sh $(abspath $(BIN)) $(RELEASED)
+	Tests/System/Cluster/upgrades.sh $(abspath $(BIN)) $(RELEASED)
 
 operation: build     ## a year of a cluster by the manual; Prometheus; WireGuard; the API under big changes. Needs root
 	@.ci/setup operation
-	/usr/bin/python3 Tests/Cluster/monitoring.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/wireguard.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/busy.py $(abspath $(BIN))
-	/usr/bin/python3 Tests/Cluster/year.py $(abspath $(BIN)) "$$(Tests/Cluster/build-release)"
+	/usr/bin/python3 Tests/System/Cluster/monitoring.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/wireguard.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/busy.py $(abspath $(BIN))
+	/usr/bin/python3 Tests/System/Cluster/year.py $(abspath $(BIN)) "$$(Tests/System/Cluster/build-release)"
 
-integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/Integrations). Needs root
+integrations: deb    ## real podman, containerd, Docker, libvirt, LXD and OpenStack (PART=NAME for one script of Tests/System/Integrations). Needs root
 	@.ci/setup integrations
 	lintian --allow-root .build/deb/*.deb
-	for part in $(or $(PART),podman cri docker compose libvirt lxd openstack instances terraform together firstday); do /usr/bin/python3 Tests/Integrations/$$part.py $(abspath $(BIN)) || exit; done
-	$(if $(PART),,for version in $(RELEASED); do old=$$(Tests/Cluster/build-release $$version) && \
-		/usr/bin/python3 Tests/Integrations/together.py $(abspath $(BIN)) "$$old" || exit; done)
+	for part in $(or $(PART),podman cri docker compose libvirt lxd openstack instances terraform together firstday); do /usr/bin/python3 Tests/System/Integrations/$$part.py $(abspath $(BIN)) || exit; done
+	$(if $(PART),,for version in $(RELEASED); do old=$$(Tests/System/Cluster/build-release $$version) && \
+		/usr/bin/python3 Tests/System/Integrations/together.py $(abspath $(BIN)) "$$old" || exit; done)
 
 kernel: build setup-test tests   ## the kernel lane: openvswitch under User-Mode Linux
 	@[ "$$(id -u)" = 0 ] || { echo "the kernel lane works on this machine's files and needs root: sudo make kernel"; exit 1; }
-	SELVAGE=$(abspath $(BIN)) SELVAGE_TESTS=$(abspath .build/$(CONFIG)/selvagePackageTests.xctest) Tests/Kernel/run.sh $(DEPTH)
+	SELVAGE=$(abspath $(BIN)) SELVAGE_TESTS=$(abspath .build/$(CONFIG)/selvagePackageTests.xctest) Tests/System/Kernel/run.sh $(DEPTH)
 
 guests: build        ## real Debian hosts with Selvage as their service, in emulated machines (PART=traffic, doctor, neighbors, encryption, mishaps or tracking)
 	@.ci/setup guests
-	Tests/Guests/run.sh $(abspath $(BIN)) $(PART)
-	$(if $(PART),,Tests/Guests/firmware.sh $(abspath $(BIN)))
-	$(if $(PART),,for part in encryption mishaps tracking; do Tests/Guests/run.sh $(abspath $(BIN)) $$part || exit; done)
+	Tests/System/Guests/run.sh $(abspath $(BIN)) $(PART)
+	$(if $(PART),,Tests/System/Guests/firmware.sh $(abspath $(BIN)))
+	$(if $(PART),,for part in encryption mishaps tracking; do Tests/System/Guests/run.sh $(abspath $(BIN)) $$part || exit; done)
 
 bench: build         ## figures against peers in the same run: a table, and bench.json
 	@.ci/setup bench
@@ -174,7 +174,7 @@ fuzz: setup-build    ## any bytes into any parser, for FUZZ_SECONDS (60)
 		-artifact_prefix=.build-fuzz/ .build-fuzz/corpus Tests/Fuzz/Corpus
 
 races: setup-build   ## the unit tests of Store, FlowState and Node under ThreadSanitizer; ONLY=NAME for others
-	Tests/Races/run.sh .build-races '$(or $(ONLY),^(Store|FlowState|Node)Tests\.)'
+	Tests/Unit/Races/run.sh .build-races '$(or $(ONLY),^(Store|FlowState|Node)Tests\.)'
 
 deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
 	@.ci/setup deb

@@ -63,10 +63,11 @@ func library(_ name: String, _ pkgConfig: String, from packages: [String]) -> Ta
     .systemLibrary(name: name, path: "Sources/System/\(name)", pkgConfig: pkgConfig, providers: [.apt(packages)])
 }
 
-/// The tests of a target, in `Tests/NAMETests`. Not optimized: most of them run once.
-func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+/// The tests of a target, in `Tests/Unit/NAMETests`. Not optimized: most of them run once.
+func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
     .testTarget(
-        name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies, exclude: exclude,
+        name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies,
+        path: "Tests/Unit/\(name)Tests",
         swiftSettings: strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))])
 }
 
@@ -237,7 +238,7 @@ let unitTests: [Target] = [
         ]),
     tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Simulation", ["Fabric", "FlowTables", "Manifest", "Topology", "Wire"]),
-    tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore], exclude: ["Fixtures"]),
+    tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore]),
     tests("TLS", [nioCore, nioEmbedded]),
     tests("Topology", ["Wire"]),
     tests("Wire", []),
@@ -245,7 +246,8 @@ let unitTests: [Target] = [
 
 let testTools: [Target] = [
     .target(
-        name: "TestSupport", dependencies: ["FlowTables", "Manifest", "Topology", "Wire"], path: "Tests/TestSupport",
+        name: "TestSupport", dependencies: ["FlowTables", "Manifest", "Topology", "Wire"],
+        path: "Tests/Unit/TestSupport",
         swiftSettings: strict),
     // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
     .target(
@@ -254,14 +256,14 @@ let testTools: [Target] = [
             "Agent", "Consensus", "Datapath", "Encryption", "Fabric", "FlowState", "FlowTables", "Gossip", "Simulation",
             "TestSupport", "Topology", "Wire",
         ],
-        path: "Tests/ClusterSimulation", swiftSettings: strict),
+        path: "Tests/Simulation/ClusterSimulation", swiftSettings: strict),
     .executableTarget(
         name: "selvage-sim",
         dependencies: [
             "ClusterSimulation", "Consensus", "Encryption", "Fabric", "FlowState", "FlowTables", "Linux", "Simulation",
             "TestSupport", "Topology", "Wire", argumentParser,
         ],
-        path: "Tests/SimCommand", swiftSettings: strict, linkerSettings: alone),
+        path: "Tests/Simulation/SimCommand", swiftSettings: strict, linkerSettings: alone),
     .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),
     .executableTarget(
         name: "selvage-bench",

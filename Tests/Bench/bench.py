@@ -421,7 +421,7 @@ def convergence(options, work):
 
 def migration(options, work):
     """Pings lost, one each millisecond, when a port moves to another host while nothing else is sent."""
-    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../Lab/migrate.sh")
+    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Lab/migrate.sh")
     done = subprocess.run(["bash", script, options.selvage], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300,
                           env=dict(os.environ, LOAD="no", MOVES="7"))
     if done.returncode:
@@ -482,7 +482,7 @@ def kernel_connections(options, work):
 def guest(options, part, seconds):
     """Runs a part in User-Mode Linux. Its figures and failures are taken from its output as they come, so that a guest that is
     killed keeps what it has."""
-    uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../Kernel/uml")
+    uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Kernel/uml")
     process = subprocess.Popen(
         [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
          "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before],

@@ -30,7 +30,7 @@ from openvswitch import OpenVSwitch
 
 (_, CLIENT_MAC, CLIENT), (_, SERVER_MAC, SERVER) = MACHINES
 FAR, VIRTUAL = "10.0.9.2", "10.0.8.1"
-SCANNER = Path(__file__).parent / "../Lab/tracking.py"
+SCANNER = Path(__file__).parent / "../System/Lab/tracking.py"
 NGINX = """daemon off; master_process off; pid {0}/nginx.pid; events {{ worker_connections 1000; }}
 http {{ access_log off; keepalive_timeout 0; server {{ listen 80; return 200 hello; }} }}"""
 

@@ -4,7 +4,7 @@ import Netlink
 import Wire
 
 /// Forwards packets between ports and tunnels, by flow tables. Two engines implement it: the kernel's openvswitch module, and
-/// packet sockets in userspace. One conformance suite tests both (`Tests/DatapathTests`).
+/// packet sockets in userspace. One conformance suite tests both (`Tests/Unit/DatapathTests`).
 ///
 /// **Flows.** A flow is a masked key and a list of actions under a ``FlowID``. If several flows match a packet, the datapath may
 /// use any of them. So whoever installs flows must ensure that overlapping ones agree.

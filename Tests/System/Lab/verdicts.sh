@@ -1,0 +1,46 @@
+# shellcheck shell=bash
+# How tests of labs fail. Sourced by lib.sh, here and in Tests/System/Kernel, and by scripts that don't need the rest of it.
+
+# The exit status of a test whose timed check failed (EX_TEMPFAIL). The runner gives no other failure a second try.
+TIMED_STATUS=75
+
+# fail_timed WORDS: ends the test like `fail`, for a check that a busy machine can fail. Such a check compares a
+# measured time, rate or loss with a bound, or allows a second at most for an answer. A check that something is kept out
+# is never timed.
+fail_timed() {
+    tail -n 20 "${work:-}/out" 2>/dev/null || true
+    echo "FAILED (timed): $*"
+    exit $TIMED_STATUS
+}
+
+# absent GREP-ARGUMENT...: ends the test if grep finds a line, or can't search. `set -e` ignores a negated grep.
+absent() {
+    local status=0
+    grep "$@" || status=$?
+    [ $status = 1 ] && return
+    echo "FAILED: must find nothing: grep $*"
+    exit 1
+}
+
+# Exit statuses of a process that ended by SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV or SIGSYS.
+CRASH_STATUSES='132|133|134|135|136|139|159'
+
+# crashes LOG...: prints the lines that report a crash, and succeeds if there are any. A release build that gets SIGSEGV
+# prints nothing: only its exit status tells, which a lab's supervisor logs.
+crashes() {
+    grep -sHE -m 1 -e 'Fatal error' -e 'Signal [0-9]+: ' -e "ended with status ($CRASH_STATUSES)\>" \
+        -- "$@" </dev/null | grep .
+}
+
+# end_lab LAB COMMAND...: ends a lab by this command for Selvage, and fails if one of its nodes had crashed. It may be
+# another user's.
+end_lab() {
+    local lab=$1 status=0
+    shift
+    if crashes {/run/selvage-labs,"${XDG_RUNTIME_DIR:-/run}"/selvage-labs,/tmp/selvage-labs-*}/"$lab"/*.log; then
+        echo "FAILED: a node crashed"
+        status=1
+    fi
+    "$@" lab down --lab "$lab" || status=1
+    return $status
+}
