@@ -8,6 +8,7 @@ import NIOPosix
 import Store
 import Synchronization
 import TLS
+import Topology
 import Wire
 
 /// Serves the HTTP API on a Unix socket for local operators, and over TLS for remote clients.
@@ -38,7 +39,7 @@ package final class APIServer: Sendable {
         let endpoints = APIServer.endpoints(of: node)
         let local = APIResponder(
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: true) },
-            identify: { [host = node.name] _ in Caller(name: "the local operator", role: .operator, host: host) })
+            identify: { [host = node.name] _ in Caller(.localOperator, role: .operator, host: host) })
         try await serve(at: .socket(socket), local)
         let remote = APIResponder(
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: false) },

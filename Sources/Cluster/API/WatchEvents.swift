@@ -55,7 +55,7 @@ final class WatchEvents: Sendable {
     }
 
     private static func encode(_ entry: HistoryEntry, _ filter: Filter) -> ByteBuffer {
-        let reader = Caller(name: "", role: filter.seesSecrets ? .operator : .viewer)
+        let reader = Caller(.other(""), role: filter.seesSecrets ? .operator : .viewer)
         let time = rfc3339(entry.time)
         var out = ByteBuffer()
         for change in entry.changes {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 
 /// Ports and counters of a datapath.
 package struct DatapathAnswer: Codable, Sendable {
@@ -54,10 +55,6 @@ package struct DatapathAnswer: Codable, Sendable {
 extension DatapathAnswer {
     /// Whether a pair of name and value counts packets or requests that this host couldn't handle.
     package static func isTrouble(_ row: [String]) -> Bool {
-        // Scanners and doctor's probes are refused by design.
-        row[1] != "0" && row[0] != "encrypted packets refused"
-            && ["lost", "overflows", "refus", "full", "limited", "not found", "too many"].contains {
-                row[0].contains($0)
-            }
+        row[1] != "0" && ReleasedText.failureCounters.contains(row[0])
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 
 /// Status of a node.
 package struct StatusAnswer: Codable, Sendable {
@@ -91,5 +92,13 @@ package struct StatusAnswer: Codable, Sendable {
         self.problems = problems
         self.alarms = alarms
         self.warnings = warnings
+    }
+}
+
+extension StatusAnswer {
+    /// ``problems`` without the entries that repeat an alarm for older clients.
+    package var problemsWithoutAlarm: [String] {
+        let repeated = Set((alarms ?? []).map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) })
+        return problems.filter { !repeated.contains($0) }
     }
 }

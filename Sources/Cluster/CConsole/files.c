@@ -28,6 +28,9 @@ static const struct {
     BEGIN("core/redraw.js")
 #embed "Page/core/redraw.js"
     END
+    BEGIN("core/released.js")
+#embed "Page/core/released.js"
+    END
     BEGIN("core/route.js")
 #embed "Page/core/route.js"
     END

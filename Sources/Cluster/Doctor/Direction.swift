@@ -54,7 +54,7 @@ extension Direction {
 
 /// The reason of an error, without the remedy on its further lines.
 package func briefly(_ error: any Error) -> String {
-    if case StoreRefusal.unreachable(_, let reason) = error { return reason }
+    if case StoreRefusal.unreachable(_, let failure) = error { return failure.description }
     return String("\(error)".prefix { $0 != "\n" })
 }
 

@@ -2,12 +2,12 @@
 import HTTP
 import Store
 import TLS
+import Topology
 import Wire
 
 /// The identity behind a request.
 package struct Caller: Sendable {
-    /// A name for errors and the log, such as `key deploy` or `certificate ann`.
-    package var name: String
+    package var principal: Principal
     /// `nil` for an unauthenticated caller.
     package var role: AccessRole?
     /// See ``HTTPClient/origin``.
@@ -15,11 +15,17 @@ package struct Caller: Sendable {
     /// The node's host, for a caller at its socket.
     private var host: String?
 
-    /// The name that is stored with a change, such as `key deploy (192.0.2.7)`.
-    package var author: String { origin.map { "\(name) (\($0)\(host.map { " on " + $0 } ?? ""))" } ?? name }
+    /// A name for errors and the log, such as `key deploy` or `certificate ann`.
+    package var name: String { principal.description }
 
-    package init(name: String, role: AccessRole?, host: String? = nil) {
-        (self.name, self.role, self.host) = (name, role, host)
+    /// The name that is stored with a change, such as `key deploy (192.0.2.7)`.
+    package var author: String {
+        let suffix = host.map { " on " + $0 } ?? ""
+        return ChangeAuthor(principal, origin: origin.map { $0 + suffix }).description
+    }
+
+    package init(_ principal: Principal, role: AccessRole?, host: String? = nil) {
+        (self.principal, self.role, self.host) = (principal, role, host)
     }
 
     /// Checks a credential against the cluster's current state.
@@ -70,22 +76,22 @@ package enum Credential: Sendable {
     /// - Parameter now: seconds since the Unix epoch.
     package func caller(in state: borrowing ClusterState, now: Int64) -> Result<Caller, APIError> {
         switch self {
-        case .none: return .success(Caller(name: "you", role: nil))
+        case .none: return .success(Caller(.other("you"), role: nil))
         case .key(let shown):
             guard let shown, let key = state.keys[shown.name], Cryptography.areEqual(shown.secretHash, key.secretHash),
                 key.expires == 0 || key.expires > now
             else { return .failure(.unauthorized("the key is invalid or has expired")) }
-            return .success(Caller(name: "key " + shown.name, role: key.role))
+            return .success(Caller(.key(shown.name), role: key.role))
         case .node(let peer, let validity):
             if let problem = Self.problem(of: validity, peer.cluster, state, now) { return .failure(problem) }
             guard let node = state.nodes[peer.node] else {
                 return .failure(.unauthorized("node \(peer.node) isn't a member of this cluster: let it join"))
             }
             // Nodes only read here. They propose changes over their own connections, as cluster members.
-            return .success(Caller(name: "node " + node.name, role: .viewer))
+            return .success(Caller(.node(node.name), role: .viewer))
         case .client(let client, let validity):
             if let problem = Self.problem(of: validity, client.cluster, state, now) { return .failure(problem) }
-            return .success(Caller(name: "certificate " + client.name, role: client.role))
+            return .success(Caller(.certificate(client.name), role: client.role))
         }
     }
 

@@ -6,6 +6,7 @@ import NIOCore
 import NIOHTTP1
 import Store
 import TLS
+import Topology
 
 /// Finds the endpoint of a request and checks the caller's access. Each failure becomes a problem report (RFC 9457).
 package final class APIResponder: Responder {
@@ -83,7 +84,7 @@ package final class APIResponder: Responder {
         }
         // Open endpoints don't authenticate, so that a stale key can't fail there.
         let access = route.endpoint.access
-        var caller = access == .open ? Caller(name: "you", role: nil) : try identify(credential)
+        var caller = access == .open ? Caller(.other("you"), role: nil) : try identify(credential)
         // A browser presents its certificate for the requests of any site, unlike a key.
         if access != .open, case .client = credential,
             head.headers.first(name: "sec-fetch-site")?.hasSuffix("-site") == true

@@ -188,18 +188,20 @@ package enum Founding {
         guard !directory.isInUse else { throw inUse(directory) }
         try directory.create()
         var failures: [String] = []
+        var sawExpiredCertificate = false
         for text in token.addresses {
             guard let address = splitAddress(text) else { continue }
             do { return try await join(token, node, directory, address) } catch let error as APIRefusal {
                 // This node has no quorum or lacks the authority's key. Another one may answer.
-                guard error.status >= 500 || error.detail.contains("does not have the key") else { throw error }
+                guard error.status >= 500 || JoinRefusal(detail: error.detail) == .missingCAKey else { throw error }
                 failures.append("\(address.host):\(address.port): \(error)")
             } catch {
+                if error as? TLSError == .expired { sawExpiredCertificate = true }
                 failures.append("\(error)")
             }
         }
         let reason = "no node of the cluster let this host join: \(failures.joined(separator: "; "))"
-        if failures.contains(where: { $0.contains("certificate has expired") }) {
+        if sawExpiredCertificate {
             let made = token.made.map { ", and the cluster's showed \(rfc3339($0)) when it made the token" } ?? ""
             throw NodeError(
                 "\(reason); the clock of this host shows \(rfc3339(wallSeconds()))\(made)",

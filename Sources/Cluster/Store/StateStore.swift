@@ -117,7 +117,7 @@ package final class StateStore {
                 return false
             }
             if isBusy {
-                throw SQLiteError(code: 5, description: "\(database.path): the checkpoint was not complete")
+                throw SQLiteError(code: 5, summary: "\(database.path): the checkpoint was not complete")
             }
         } catch { throw .disk(error) }
     }

@@ -54,7 +54,7 @@ final class Journal {
         if version == 0 {
             try database.run("CREATE TABLE IF NOT EXISTS clock(boot TEXT, offset INTEGER); PRAGMA user_version=1;")
         } else if version != 1 {
-            throw SQLiteError(code: 26, description: "\(path) has format \(version), this version reads format 1")
+            throw SQLiteError(code: 26, summary: "\(path) has format \(version), this version reads format 1")
         }
         // Earlier versions ignore this table.
         try database.run("CREATE TABLE IF NOT EXISTS ended(at INTEGER, row BLOB)")

@@ -168,9 +168,9 @@ struct Search {
         }
     }
 
-    /// Without the lines that all security groups have.
+    /// Built-in rules are the same in all security groups, so they explain nothing.
     private func reasons(_ rules: [RuleReference]) -> [RuleName] {
-        rules.compactMap(prober.fabric.name).filter { !$0.list.hasPrefix("group ") || $0.text.hasPrefix("lets ") }
+        rules.compactMap(prober.fabric.name).filter { !$0.isBuiltIn }
     }
 
     private func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {

@@ -14,6 +14,12 @@ package struct ManifestError: Error, Encodable, CustomStringConvertible {
         package var object: String
         package var reason: String
         package var remedy: String
+        /// Whether the YAML parser reported it.
+        var isSyntaxError = false
+
+        private enum CodingKeys: String, CodingKey {
+            case line, column, object, reason, remedy
+        }
     }
 
     /// File name as given.
@@ -77,7 +83,7 @@ extension ManifestError {
         let lines = text.split(omittingEmptySubsequences: false) { $0.isNewline }
         var error = self
         for (index, item) in items.enumerated() where lines.indices.contains(item.line - 1) {
-            let isSyntax = item.reason.hasPrefix("not YAML")
+            let isSyntax = item.isSyntaxError
             func code(_ number: Int) -> Substring { lines[number - 1].prefix(1000).prefix { $0 != "#" } }
             func oddity(_ number: Int) -> Unicode.Scalar? {
                 code(number).unicodeScalars.first { !$0.isASCII && $0 != "\u{fffd}" }

@@ -170,10 +170,13 @@ package final class YAMLReader {
             return Failure(
                 "the file is not text: \(problem)", "save it as plain text in UTF-8", at: .init(line: line, column: 1))
         }
-        return Failure(
-            problem.lowercased().contains("maximum nesting")
-                ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
+        // libyaml has no error code for this.
+        let isTooDeep = problem.lowercased().contains("maximum nesting")
+        var failure = Failure(
+            isTooDeep ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
             "check indentation, quotes and braces near this place", at: .init(parser.pointee.problem_mark))
+        failure.isSyntaxError = !isTooDeep
+        return failure
     }
 }
 

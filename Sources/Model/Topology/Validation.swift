@@ -9,17 +9,28 @@ package struct Problem: Error, Sendable, Equatable {
     package var object: String
     package var reason: String
     package var remedy: String
+    /// The link peer, service or mirror target that doesn't exist, if that is the problem. Not stored or sent.
+    var missingPort: PortPath?
 
     package init(_ object: some CustomStringConvertible, _ reason: String, remedy: String) {
         self.object = object.description
         self.reason = reason
         self.remedy = remedy
     }
+
+    /// Compares the stored fields, so that a problem equals its decoded copy.
+    package static func == (a: Problem, b: Problem) -> Bool {
+        (a.object, a.reason, a.remedy) == (b.object, b.reason, b.remedy)
+    }
 }
 
 extension [Problem] {
-    mutating func add(_ object: some CustomStringConvertible, _ reason: String, remedy: String) {
-        append(Problem(object, reason, remedy: remedy))
+    mutating func add(
+        _ object: some CustomStringConvertible, _ reason: String, remedy: String, missingPort: PortPath? = nil
+    ) {
+        var problem = Problem(object, reason, remedy: remedy)
+        problem.missingPort = missingPort
+        append(problem)
     }
 }
 
@@ -204,7 +215,8 @@ extension Topology {
                 }
             } else {
                 found.add(
-                    port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port")
+                    port.path, "is linked to \(other), which does not exist", remedy: "add it, or unlink the port",
+                    missingPort: other)
             }
         }
         if port.owner != nil, port.kind == .router || port.peer != nil {

@@ -203,7 +203,9 @@ struct DatapathCommand: ReportingCommand {
         output.counters(answer.counters.filter(DatapathAnswer.isTrouble), prefix: "  problem: ")
         // What routers and bridges consume isn't lost.
         output.counters(
-            answer.drops.filter { $0[0] != "consumed" }.map { [String($0[0].trimmingPrefix("dropped ")), $0[1]] },
+            answer.drops.filter { $0[0] != ReleasedText.consumedDropReason }.map {
+                [String($0[0].trimmingPrefix("dropped ")), $0[1]]
+            },
             prefix: "  dropped: ")
         let width = answer.ports.map { $0.name.count }.max() ?? 0
         let numbers = Columns.width(answer.ports.map { "\($0.number)" }, least: 4)

@@ -131,8 +131,7 @@ extension Patient {
         let host = status.host
         let alarms = status.alarms ?? []
         var problems = alarms.map { NodeProblem(host, $0.cause, remedy: $0.remedy) }
-        problems += status.problems.filter { text in !alarms.contains { text.hasPrefix($0.cause) } }
-            .map { NodeProblem(host, $0) }
+        problems += status.problemsWithoutAlarm.map { NodeProblem(host, $0) }
         if let seconds = status.staleSeconds, !alarms.contains(where: { $0.kind == Alarm.Kind.leader.rawValue }) {
             problems.append(
                 NodeProblem(

@@ -58,11 +58,11 @@ package struct Lab: Sendable {
         try text.write(
             toFile: lab.directory.manifest, atomically: true, encoding: .utf8)
         do {
-            do { try lab.begin(file, hasDisks: hasDisks, mapsUser: true) } catch
-                where getuid() == 0 && "\(error)".hasPrefix("\(coveredProc)")
-            {
-                try lab.begin(file, hasDisks: hasDisks, mapsUser: false)
+            var startup = try lab.begin(file, hasDisks: hasDisks, mapsUser: true)
+            if startup == .procMasked, getuid() == 0 {
+                startup = try lab.begin(file, hasDisks: hasDisks, mapsUser: false)
             }
+            if startup == .procMasked { throw coveredProc }
         } catch {
             lab.down()
             throw error
@@ -77,7 +77,7 @@ package struct Lab: Sendable {
         "run it as root or on the host, or start the container with --security-opt unmask=ALL (podman) or systempaths=unconfined (Docker)"
     )
 
-    private func begin(_ file: String, hasDisks: Bool, mapsUser: Bool) throws {
+    private func begin(_ file: String, hasDisks: Bool, mapsUser: Bool) throws -> SupervisorStartup {
         var ends: [Int32] = [0, 0]
         if pipe(&ends) < 0 { throw SystemError(errno, "make a pipe") }
         _ = fcntl(ends[0], F_SETFD, FD_CLOEXEC)
@@ -109,8 +109,9 @@ package struct Lab: Sendable {
             if count < 0, errno == EINTR { continue }
             if count <= 0 { break }
             text += String(decoding: buffer[..<count], as: UTF8.self)
-            if text == "ready\n" { return }
+            if SupervisorStartup(line: text) == .ready { return .ready }
         }
+        if let startup = SupervisorStartup(line: text) { return startup }
         throw LabError(
             text.isEmpty ? "the lab did not start" : text.trimmingCharacters(in: .newlines),
             (try? String(contentsOfFile: directory.log, encoding: .utf8)).flatMap {

@@ -63,14 +63,17 @@ package final class Supervisor: Sendable {
             try Signals.startCatching()
             try SystemError.check(cl_mount_private(), "make the mounts of the lab private")
             // Swift's thread pool looks its threads up in /proc, and crashes in that of another PID namespace.
-            if cl_mount_proc() < 0 { throw Lab.coveredProc }
+            if cl_mount_proc() < 0 {
+                _ = say(SupervisorStartup.procMasked.rawValue)
+                return 1
+            }
             keepNiceness()
             try supervisor.build(file)
             let server = try ControlServer<LabRequest, LabResponse>(path: supervisor.directory.socket) { request in
                 supervisor.answer(request)
             }
             // The command that started the lab is gone, so end the lab, too.
-            guard say("ready") else { return 1 }
+            guard say(SupervisorStartup.ready.rawValue) else { return 1 }
             close(ready)
             supervisor.waitForEnd()
             server.stop()

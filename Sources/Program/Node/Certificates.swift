@@ -224,5 +224,5 @@ final class Certificates: Sendable {
     }
 
     static let noKey = StoreRefusal.refused(
-        "this node does not have the key of the authority", "ask a voter; selvage cluster list shows them")
+        JoinRefusal.missingCAKey.rawValue, "ask a voter; selvage cluster list shows them")
 }

@@ -136,7 +136,7 @@ final class PeerWatch: NodeService {
                 return .answers(try? JSONDecoder().decode(Standing.self, from: Data(bytes)))
             } catch StoreRefusal.remote {
                 return .answers(nil)
-            } catch StoreRefusal.unreachable(_, let reason) where reason.hasSuffix(Self.refusal) {
+            } catch StoreRefusal.unreachable(_, let failure) where failure.kind == .notListening {
                 return .stopped
             } catch {
                 try? await Task.sleep(for: Self.retryPause)
@@ -144,9 +144,6 @@ final class PeerWatch: NodeService {
         }
         return .silent
     }
-
-    /// The transport's words for a port where nothing listens.
-    private static let refusal = connectionFailure(IOError(errnoCode: ECONNREFUSED, reason: ""))
 }
 
 extension PeerView.Tunnel {

@@ -48,8 +48,6 @@ final class StateService: NodeService, ReplicationSource {
     private let journal = Mutex<JournalWriter?>(nil)
     /// Timeout of a request, seconds. It is short, so that a node that was cut off is soon queried again.
     private static let patience: Int64 = 1
-    /// The words of a link that a peer has refused.
-    private static let refusal = "it refuses this node"
     /// Interval of the comparisons with random nodes.
     private static let rounds = Duration.seconds(1)
     /// Time after the start when the node stops waiting for its first full comparison.
@@ -134,7 +132,7 @@ final class StateService: NodeService, ReplicationSource {
     private func greetSilentPeers() async {
         let silent = stream.statuses(now: monotonicNanoseconds()).filter { !$0.value.isAnswering }
         guard !silent.isEmpty, let links = try? await context.replica.status().peers else { return }
-        if links.contains(where: { $0.problem?.contains(Self.refusal) == true }) { return }
+        if links.contains(where: { $0.failure?.refusal != nil }) { return }
         for link in links where !link.isConnected && silent[PeerID(link.id.value)] != nil {
             port.greet(PeerID(link.id.value))
         }

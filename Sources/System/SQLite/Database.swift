@@ -7,12 +7,15 @@ package struct SQLiteError: Error, Sendable, Equatable, CustomStringConvertible 
     /// SQLite's extended result code.
     package var code: Int32
     /// The action that failed, and SQLite's explanation.
-    package var description: String
+    package var summary: String
+    /// The SQL statement that failed, which operators don't need to see.
+    package var statement: String?
 
     /// For errors that a caller finds itself.
-    package init(code: Int32, description: String) {
+    package init(code: Int32, summary: String, statement: String? = nil) {
         self.code = code
-        self.description = description
+        self.summary = summary
+        self.statement = statement
     }
 
     /// Whether the disk is full.
@@ -28,11 +31,8 @@ package struct SQLiteError: Error, Sendable, Equatable, CustomStringConvertible 
         let ofWrites = [3, 6, 18, 19].map { SQLITE_IOERR | $0 << 8 }
         return [SQLITE_FULL, SQLITE_READONLY, SQLITE_CANTOPEN].contains(code & 0xff) || ofWrites.contains(code)
     }
-    /// The description without the statement, for operators.
-    package var summary: String {
-        guard description.hasSuffix(")"), let statement = description.firstRange(of: " (") else { return description }
-        return String(description[..<statement.lowerBound])
-    }
+
+    package var description: String { statement.map { "\(summary) (\($0))" } ?? summary }
 }
 
 /// One connection to one database file.
@@ -57,7 +57,7 @@ package final class Database {
         self.path = path
         // SQLite opens for reading what it can't open for writing.
         guard sqlite3_db_readonly(handle, "main") == 0 else {
-            throw SQLiteError(code: SQLITE_READONLY, description: "\(path): the file or its file system is read-only")
+            throw SQLiteError(code: SQLITE_READONLY, summary: "\(path): the file or its file system is read-only")
         }
         // The files hold secrets. SQLite gives new logs the mode of their database.
         for suffix in ["", "-wal", "-shm"] { chmod(path + suffix, 0o600) }
@@ -81,7 +81,7 @@ package final class Database {
         guard result == SQLITE_OK, let opened else {
             let reason = opened.map { String(cString: sqlite3_errmsg($0)) } ?? "out of memory"
             sqlite3_close(opened)
-            throw SQLiteError(code: result, description: "open \(path): \(reason)")
+            throw SQLiteError(code: result, summary: "open \(path): \(reason)")
         }
         return opened
     }
@@ -145,6 +145,6 @@ package final class Database {
     }
 
     func error(_ code: Int32, _ sql: String) -> SQLiteError {
-        SQLiteError(code: code, description: "\(path): \(String(cString: sqlite3_errmsg(handle))) (\(sql))")
+        SQLiteError(code: code, summary: "\(path): \(String(cString: sqlite3_errmsg(handle)))", statement: sql)
     }
 }

@@ -5,6 +5,8 @@ import COpenSSL
 package enum TLSError: Error, Sendable, Equatable, CustomStringConvertible {
     /// The peer's certificate isn't accepted, with OpenSSL's reason.
     case untrusted(String)
+    /// The peer's certificate has expired according to this host's clock.
+    case expired
     /// The peer refused our certificate or something else, with the text of its alert.
     case refused(String)
     /// The received data isn't TLS, or its version isn't supported.
@@ -21,6 +23,7 @@ package enum TLSError: Error, Sendable, Equatable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .untrusted(let reason): "the other side's certificate is not accepted: \(reason)"
+        case .expired: "the other side's certificate is not accepted: certificate has expired"
         case .refused(let alert): "the other side refused the connection: \(alert)"
         case .protocolViolation(let reason): "not a valid TLS connection: \(reason)"
         case .closed: "the other side closed the connection"

@@ -121,6 +121,7 @@ package final class TLSSession {
         default:
             let (code, text) = TLSError.pending()
             let verification = SSL_get_verify_result(handle)
+            if verification == Int(X509_V_ERR_CERT_HAS_EXPIRED) { throw .expired }
             if verification != Int(X509_V_OK), let reason = X509_verify_cert_error_string(verification) {
                 throw .untrusted(String(cString: reason))
             }

@@ -118,7 +118,7 @@ struct Client: Sendable {
             foreign: { [neutron = NeutronAPI(site)] in neutron.endpoint(for: $0, $1, isLocal: false) },
             identify: { _ in
                 onIdentify()
-                return Caller(name: "the caller", role: role)
+                return Caller(.other("the caller"), role: role)
             })
     }
 

@@ -26,6 +26,6 @@ import Topology
         }
         #expect(state.changeLog.revisions.count == 2 + 2 * ChangeLog.mostInLane)
         #expect(try state.changeLog[2]?.changes().map(\.action) == [.create])
-        #expect(state.changeLog[3] == nil && state.changeLog[state.applied.index]?.who == "key ci")
+        #expect(state.changeLog[3] == nil && state.changeLog[state.applied.index]?.author.principal == .key("ci"))
     }
 }

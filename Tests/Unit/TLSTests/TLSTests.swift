@@ -156,7 +156,7 @@ private final class ErrorCollector: ChannelInboundHandler {
                 identity: try identity(authority, "n2"), authorities: [authority.certificate], verification: .required)
         )
         try pair.carry()
-        #expect(pair.serverErrors.errors == [.untrusted("certificate has expired")])
+        #expect(pair.serverErrors.errors == [.expired])
         #expect(pair.clientErrors.errors.first == .refused("sslv3 alert certificate expired"))
     }
 

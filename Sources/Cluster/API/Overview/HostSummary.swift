@@ -45,7 +45,7 @@ extension Questions {
 
 extension HostSummary {
     init(_ status: StatusAnswer, _ tunnels: [TunnelAnswer], _ uplinks: [UplinkAnswer]) {
-        let down = status.ports.lazy.filter { !$0.isBound || $0.state == "link down" }
+        let down = status.ports.lazy.filter { !$0.isBound || $0.state.flatMap(BindingState.init) == .linkDown }
         self.init(
             datapath: status.datapath,
             ports: status.ports.count { PortPath($0.port).map { !$0.isMonitor && !$0.isOutside } ?? false },
@@ -56,9 +56,8 @@ extension HostSummary {
     private static func troubles(in status: StatusAnswer) -> [Trouble] {
         let hosts = [status.host]
         let alarms = status.alarms ?? []
-        let texts = Set(alarms.map { "\($0.cause): \($0.remedy)" })
         var found = alarms.map { Trouble(hosts: hosts, tenant: $0.tenant, cause: $0.cause, remedy: $0.remedy) }
-        found += status.problems.filter { !texts.contains($0) }.map {
+        found += status.problemsWithoutAlarm.map {
             Trouble(hosts: hosts, cause: $0, remedy: "selvage doctor on that host tells more")
         }
         found += (status.warnings ?? []).map { Trouble(hosts: hosts, cause: $0, isWarning: true) }
@@ -74,8 +73,9 @@ extension HostSummary {
             return ports.prefix(areMany ? 1 : ports.count).map {
                 Trouble(
                     hosts: [status.host], tenant: tenant, port: $0.port,
-                    cause:
-                        "\($0.port) \(areMany ? "and \(ports.count - 1) more ports are" : "is") not bound: \($0.problem ?? "no interface")",
+                    cause: ReleasedText.unboundPort(
+                        summary: "\($0.port) \(areMany ? "and \(ports.count - 1) more ports are" : "is") not bound",
+                        reason: $0.problem ?? "no interface"),
                     remedy: "start its machine, or: selvage unbind \($0.port)")
             }
         }

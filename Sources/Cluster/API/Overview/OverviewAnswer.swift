@@ -106,9 +106,9 @@ extension Trouble {
         guard let viewer else { return self }
         guard tenant == viewer else { return nil }
         guard let port else { return Trouble(hosts: [], tenant: tenant, cause: cause, remedy: remedy) }
-        // The reason behind the colon may name the host's own interfaces and addresses.
+        // The reason may name the host's own interfaces and addresses.
         return Trouble(
             hosts: [], tenant: tenant, port: port,
-            cause: cause.prefix { $0 != ":" } + ": its host can't use its interface", remedy: remedy)
+            cause: ReleasedText.summary(ofUnboundPort: cause) + ": its host can't use its interface", remedy: remedy)
     }
 }

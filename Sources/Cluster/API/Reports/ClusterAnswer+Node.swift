@@ -75,7 +75,8 @@ extension NodeAnswer {
             name: node.name, id: node.id.description, role: role, wanted: node.role.word, isLeader: isLeader,
             status: health, peerAddress: node.peerAddress, apiAddress: node.apiAddress, version: node.version,
             matchIndex: isLeader ? nil : known?.match, lastContactSeconds: isLeader ? nil : known?.silenceSeconds,
-            replication: isLeader ? nil : known?.replication, problem: health == "up" ? nil : peer?.problem,
+            replication: isLeader ? nil : known?.replication,
+            problem: health == "up" ? nil : peer?.failure?.description,
             shortfall: status.shortfalls.first { $0.node == node.id && !$0.isDown }?.cause,
             certificateExpires: rfc3339(node.certificate.notAfter))
         if let heard = membership.state(of: PeerID(node.id.value)) {

@@ -30,7 +30,8 @@ extension StatusAnswer {
                 port: $0.port.description, interface: $0.interface, isBound: $0.number != nil, problem: $0.problem,
                 warning: warnings[$0.port],
                 state: topology.ports[$0.port]?.isEnabled == false
-                    ? "disabled" : down.contains($0.interface) ? "link down" : nil)
+                    ? BindingState.disabled.rawValue
+                    : down.contains($0.interface) ? BindingState.linkDown.rawValue : nil)
         }
         awaited = ((try? datapathPorts.get()) ?? []).compactMap(\.bound).filter { path in
             topology.ports[path]?.next.map { $0.host == agent.host && !down.contains($0.interface) } ?? false
@@ -44,7 +45,7 @@ extension StatusAnswer {
         problems += agent.boundaryProblems
         if case .failure(let error) = datapathPorts { problems.append("the datapath doesn't answer: \(error)") }
         let raised = node.replica.alarms.all
-        problems += raised.map(\.text)
+        problems += raised.map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) }
         alarms = raised.map {
             RaisedAlarm(kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy)
         }
@@ -52,7 +53,7 @@ extension StatusAnswer {
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes
         for peer in replica?.peers ?? [] {
-            if let problem = peer.problem {
+            if let problem = peer.failure {
                 problems.append("can't reach \(nodes[peer.id]?.name ?? "a node"): \(problem)")
             }
         }

@@ -43,7 +43,8 @@ extension TraceAnswer {
         own.removeSubrange(end...)
         if own.last?[0] == "arp" { own.removeLast() }
         return TraceAnswer(
-            host: host, revision: revision, steps: own, verdict: "leaves the tenant", match: [], flow: "not shown",
+            host: host, revision: revision, steps: own, verdict: TraceVerdict.leftTenant.description, match: [],
+            flow: "not shown",
             egress: [], detours: [])
     }
 }

@@ -137,17 +137,17 @@ struct Tracer {
         var layout = PacketLayout()
         let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
         let onHost = followOutside(verdict, frame)
-        let outcome: String
+        let outcome: TraceVerdict
         if let onHost, onHost.isDropped {
-            outcome = "drop: \(onHost.text)"
+            outcome = .dropped(reason: onHost.text, notifiesSender: false)
         } else if !verdict.outputs.isEmpty {
-            outcome = verdict.outputs.count == 1 ? "forward" : "forward, \(verdict.outputs.count) copies"
+            outcome = .forwarded(copies: verdict.outputs.count)
         } else if let wait = verdict.wait {
-            outcome = "wait for the MAC of \(wait.address)"
+            outcome = .awaitingNeighbor(address: wait.address.description)
         } else if let drop = verdict.drop, drop != .consumed {
-            outcome = "drop: \(drop.rawValue)" + (verdict.packets.isEmpty ? "" : ", and tell the sender")
+            outcome = .dropped(reason: drop.rawValue, notifiesSender: !verdict.packets.isEmpty)
         } else {
-            outcome = verdict.packets.isEmpty && verdict.bridgeSegment == nil ? "consumed" : "answered"
+            outcome = verdict.packets.isEmpty && verdict.bridgeSegment == nil ? .consumed : .answered
         }
         let installed = (findsFlow ? agent.flows() : []).first { $0.ingress == path.description && matches($0, key) }
         let flow: String
@@ -167,7 +167,7 @@ struct Tracer {
         if let onHost { steps.append(["host", agent.host, onHost.text]) }
         return TraceAnswer(
             host: agent.host, revision: topology.revision,
-            steps: steps, verdict: outcome,
+            steps: steps, verdict: outcome.description,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
             egress: egress(verdict), detours: detours(verdict, frame))
     }

@@ -63,16 +63,18 @@ struct HistoryEndpoints {
                 && (call.caller.role == .operator || !credentials.contains($0.kind))
         }
         if changes.isEmpty, events.isEmpty { return nil }
+        let author = record.author
         // A tenant learns only the names of its own keys and certificates.
         let roles =
-            state.keys.values.filter { record.who == "key \($0.name)" }.map(\.role.description)
-            + state.clients.values.filter { record.who == "certificate \($0.name)" }.map(\.role)
+            state.keys.values.filter { author.principal == .key($0.name) }.map(\.role.description)
+            + state.clients.values.filter { author.principal == .certificate($0.name) }.map(\.role)
         let isKnown =
-            call.caller.tenant == nil || record.who == Topology.cluster
+            call.caller.tenant == nil || author.principal == .cluster
             || Set(roles) == [call.caller.role?.description ?? ""]
         return HistoryAnswer(
-            revision: record.revision, time: rfc3339(record.time), who: isKnown ? record.who : "somebody else",
-            origin: isKnown ? record.origin : nil,
+            revision: record.revision, time: rfc3339(record.time),
+            who: isKnown ? author.principal.description : "somebody else",
+            origin: isKnown ? author.origin : nil,
             isAutomatic: record.isAutomatic, confirmSeconds: state.trials[record.revision]?.seconds,
             items: events.map { .init(action: "event", kind: $0.kind, name: $0.name, changes: [$0.text]) }
                 + changes.prefix(mostItems).map(PlanAnswer.Item.init),

@@ -46,7 +46,7 @@ struct TrafficEndpoints {
         ) { [node] call in
             let tenant = try call.tenant
             let (hosts, silent) = try await Questions.rules.askAll(node) { _ in ["matching": call.query["matching"]] }
-            let own = hosts.flatMap(\.answer).filter { rule in tenant.map { rule.list.contains(" \($0)/") } ?? true }
+            let own = hosts.flatMap(\.answer).filter { tenant == nil || RuleListName($0.list)?.path.tenant == tenant }
             return HostsAnswer(items: own.summed, silent: call.visible(silent))
         }
     }

@@ -20,11 +20,11 @@ extension Draft {
                 403, "forbidden", "Permission denied", "\(name) changed more than this tenant: ask an operator")
         }
         try call.mayWrite(call.caller.tenant ?? all.first?.key.tenant)
-        guard !all.isEmpty, record.events.allSatisfy({ $0.kind == "revision" }) else {
+        guard !all.isEmpty, record.events.allSatisfy({ $0.kind == ReleasedText.revisionEventKind }) else {
             throw APIError.invalid(
                 name, "is no change of the topology alone", "use selvage cluster for keys and members")
         }
-        guard !record.caller.hasPrefix("node "), !all.contains(where: { $0.key.tenant == NeutronResource.tenant })
+        guard !record.author.principal.isNode, !all.contains(where: { $0.key.tenant == NeutronResource.tenant })
         else {
             throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
         }
@@ -51,7 +51,7 @@ extension Draft {
 extension ReplicatedNode {
     /// Takes back a change that wasn't confirmed in time, with the rights of its author.
     package func takeBack(_ revision: UInt64, _ trial: Trial) async throws {
-        let caller = Caller(name: Topology.cluster, role: trial.tenant.map(AccessRole.tenant) ?? .operator)
+        let caller = Caller(.cluster, role: trial.tenant.map(AccessRole.tenant) ?? .operator)
         let call = Call(caller: caller, path: .none, query: [:], body: ByteBuffer())
         _ = try await write(for: call) { draft in
             if draft.state.trials[revision] != nil { _ = try draft.undo(revision, for: call) }

@@ -30,7 +30,7 @@ extension Replica {
         let known = withState { [id] state in
             (
                 command: state.dated(operations, now: now), format: state.format,
-                caller: caller ?? "node \(state.nodes[id]?.name ?? id.description)"
+                caller: caller ?? Principal.node(state.nodes[id]?.name ?? id.description).description
             )
         }
         var transaction = Transaction(

@@ -194,7 +194,7 @@ extension Replica {
         let missing = raft.members.all.filter { $0 != raft.id && !transport.isConnected($0) }
         if missing.isEmpty { return raft.status.leader == nil ? "there is no leader" : "the leader does not answer" }
         let list = missing.map { id in
-            "\(transport.name(of: id))\(transport.problem(of: id).map { " (\($0))" } ?? "")"
+            "\(transport.name(of: id))\(transport.failure(of: id).map { " (\($0))" } ?? "")"
         }
         return "there is no leader; this node can't reach \(list.joined(separator: ", "))"
     }

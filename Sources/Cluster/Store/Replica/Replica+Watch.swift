@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import NIOCore
+import Topology
 
 /// What a replica remembers between two looks at its disks, its leader and its members.
 struct WatchState {
@@ -221,10 +222,9 @@ extension Replica {
             alarms.clear(.leader)
             return alarms.clear(.clone)
         }
-        let refusals = raft.members.all.compactMap(transport.problem(of:))
-        alarms.set(.clone, refusals.contains { $0.contains(StartLedger.copyMark) } ? cloneAlarm : nil)
-        let isRemoved = refusals.contains { $0.contains("revoked: node") }
-        alarms.set(.leader, isRemoved ? removedAlarm : leaderAlarm)
+        let refusals = raft.members.all.compactMap { transport.failure(of: $0)?.refusal }
+        alarms.set(.clone, refusals.contains(.duplicateID) ? cloneAlarm : nil)
+        alarms.set(.leader, refusals.contains(.removed) ? removedAlarm : leaderAlarm)
     }
 
     private var cloneAlarm: Alarm {

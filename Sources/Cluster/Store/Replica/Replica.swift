@@ -290,7 +290,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                     return .init(
                         id: id, match: known?.match, silenceSeconds: known.map { Double($0.silence) / second },
                         replication: raft.status.role == .leader ? raft.replication(to: id) : nil,
-                        isConnected: transport.isConnected(id), problem: transport.problem(of: id),
+                        isConnected: transport.isConnected(id), failure: transport.failure(of: id),
                         program: transport.listener.program(of: id))
                 },
                 writeLatency: logWriter.latency,

@@ -46,7 +46,7 @@ package struct ReplicaStatus: Sendable {
         /// A description of the replication to it; `nil` unless this node leads.
         package var replication: String?
         package var isConnected: Bool
-        package var problem: String?
+        package var failure: LinkFailure?
         /// The version of its program when it last connected.
         package var program: String?
     }

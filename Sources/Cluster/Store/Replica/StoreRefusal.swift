@@ -9,7 +9,7 @@ package enum StoreRefusal: Error, Sendable, Equatable, CustomStringConvertible {
     /// No answer came in time. The change may have taken effect or not.
     case unknownOutcome
     /// A node can't be reached: its name and the reason.
-    case unreachable(String, String)
+    case unreachable(String, LinkFailure)
     /// Another node reported an error: its name and the error.
     case remote(String, String)
     /// This node left the consensus.

@@ -24,9 +24,7 @@ package struct ChangeRecord: Sendable, Equatable {
     /// Encoded, which takes a fraction of the memory.
     fileprivate let objects: [UInt8]
 
-    /// The caller without its address.
-    package var who: String { String(caller.firstRange(of: " (").map { caller[..<$0.lowerBound] } ?? caller[...]) }
-    package var origin: String? { who == caller ? nil : String(caller.dropFirst(who.count + 2).dropLast()) }
+    package var author: ChangeAuthor { ChangeAuthor(stored: caller) }
 
     /// In order of their keys.
     package func changes(where isWanted: (ObjectKey) -> Bool = { _ in true }) throws(MalformedBytes) -> [ObjectChange] {
@@ -61,7 +59,8 @@ extension ChangeRecord {
         let isOfMachines = changes.allSatisfy { $0.isOfMachine && ($0.before ?? $0.after)?.content.manager != nil }
         self.init(
             revision: revision, time: transaction.time, caller: caller,
-            isAutomatic: events.isEmpty && (isOfMachines || caller.hasPrefix("node ")), events: events,
+            isAutomatic: events.isEmpty && (isOfMachines || ChangeAuthor(stored: caller).principal.isNode),
+            events: events,
             objects: out.bytes)
     }
 
@@ -110,7 +109,7 @@ package struct ChangeLog: Sendable {
     /// Returns the name of its lane.
     @discardableResult
     mutating func insert(_ record: ChangeRecord) -> String {
-        let name = record.isAutomatic ? "automatic" : record.who
+        let name = record.isAutomatic ? "automatic" : record.author.principal.description
         let place = lanes[name]?.revisions.lastIndex { $0 < record.revision } ?? -1
         lanes[name, default: Lane()].revisions.insert(record.revision, at: place + 1)
         lanes[name]?.bytes += record.objects.count + Self.bytesOfRecord

@@ -93,8 +93,9 @@ extension ClusterState {
         case .setFormat(let format):
             return .init(kind: "cluster", name: cluster?.name ?? "", text: "has format \(format)")
         case .endTrial(let revision) where !change.isUndo:
-            return .init(kind: "revision", name: "\(revision)", text: "confirmed")
-        case .undoes(let revision): return .init(kind: "revision", name: "\(revision)", text: "taken back")
+            return .init(kind: ReleasedText.revisionEventKind, name: "\(revision)", text: "confirmed")
+        case .undoes(let revision):
+            return .init(kind: ReleasedText.revisionEventKind, name: "\(revision)", text: "taken back")
         default: return nil
         }
     }

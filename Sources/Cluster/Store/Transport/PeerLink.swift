@@ -5,14 +5,6 @@ import NIOCore
 import NIOPosix
 import TLS
 
-/// Describes why a connection failed.
-package func connectionFailure(_ error: any Error) -> String {
-    var cause = error
-    if let error = error as? NIOConnectionError, let first = error.connectionErrors.first { cause = first.error }
-    if let error = cause as? IOError { return String(cString: strerror(error.errnoCode)) }
-    return "\(cause)"
-}
-
 /// The connections to another node, one per lane. Each opens when there is something to send, and reopens after a failure.
 /// Confined to the transport's loop.
 final class PeerLink {
@@ -20,9 +12,9 @@ final class PeerLink {
     private unowned let transport: PeerTransport
     private var lanes: [Lane]
     /// The reason of the last failure; `nil` once connected.
-    private(set) var problem: String?
+    private(set) var failure: LinkFailure?
     /// The reasons that were logged since the last connection. Attempts may alternate between some addresses.
-    private var logged: [String] = []
+    private var logged: [LinkFailure] = []
     private static let rememberedReasons = 3
 
     private struct Lane {
@@ -104,7 +96,7 @@ final class PeerLink {
     private func connect(_ index: Int) {
         guard !lanes[index].isConnecting, lanes[index].retry == nil, !lanes[index].isReady else { return }
         guard let target = transport.address(of: id, attempt: lanes[index].failures) else {
-            return fail(index, lanes[index].generation, "its address is not known")
+            return fail(index, lanes[index].generation, LinkFailure("its address is not known"))
         }
         lanes[index].isConnecting = true
         lanes[index].host = target.host
@@ -138,13 +130,9 @@ final class PeerLink {
                     } else {
                         channel.close(promise: nil)
                     }
-                case .failure(let error): link.fail(index, generation, PeerLink.describe(error, target))
+                case .failure(let error): link.fail(index, generation, LinkFailure(error, connectingTo: target))
                 }
             }
-    }
-
-    private static func describe(_ error: any Error, _ target: (host: String, port: Int)) -> String {
-        "\(target.host):\(target.port): \(connectionFailure(error))"
     }
 
     /// The other node accepted this one.
@@ -155,7 +143,7 @@ final class PeerLink {
         lanes[index].validity = validity
         lanes[index].run = run
         lanes[index].failures = 0
-        problem = nil
+        failure = nil
         logged = []
         for buffer in lanes[index].queue {
             let count = buffer.readableBytes
@@ -169,11 +157,11 @@ final class PeerLink {
 
     fileprivate func hello(_ lane: PeerFrame.Lane) -> PeerFrame { transport.hello(to: id, lane) }
 
-    fileprivate func refused(_ reason: String) {
-        if let outdated = OutdatedStart(refusal: reason) { transport.outdated(outdated, by: id) }
+    fileprivate func refused(_ failure: LinkFailure) {
+        if let outdated = failure.refusal.flatMap({ OutdatedStart($0) }) { transport.outdated(outdated, by: id) }
     }
 
-    fileprivate func fail(_ index: Int, _ generation: Int, _ reason: String) {
+    fileprivate func fail(_ index: Int, _ generation: Int, _ reason: LinkFailure) {
         guard lanes[index].generation == generation else { return }
         lanes[index].channel?.close(promise: nil)
         lanes[index].channel = nil
@@ -187,7 +175,7 @@ final class PeerLink {
             transport.log("warning: to \(transport.name(of: id)): \(reason)")
             logged = logged.suffix(Self.rememberedReasons - 1) + [reason]
         }
-        problem = reason
+        failure = reason
         if index == 0 || index == Int(PeerFrame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
         lanes[index].failures += 1
         let bound = NIOLoopBound(self, eventLoop: transport.loop)
@@ -202,7 +190,7 @@ final class PeerLink {
     func leave(_ hosts: Set<String>) {
         for index in lanes.indices where hosts.contains(lanes[index].host) {
             guard lanes[index].isReady || lanes[index].isConnecting else { continue }
-            fail(index, lanes[index].generation, "\(lanes[index].host) can't be reached at the moment")
+            fail(index, lanes[index].generation, LinkFailure("\(lanes[index].host) can't be reached at the moment"))
             lanes[index].retry?.cancel()
             lanes[index].retry = nil
             lanes[index].failures = 0
@@ -216,7 +204,7 @@ final class PeerLink {
     func closeOutdated() {
         for index in lanes.indices where lanes[index].isReady {
             guard let validity = lanes[index].validity, !accepts(validity) else { continue }
-            fail(index, lanes[index].generation, "the certificate of this connection has ended")
+            fail(index, lanes[index].generation, LinkFailure("the certificate of this connection has ended"))
             retryNow()
         }
     }
@@ -230,7 +218,7 @@ final class PeerLink {
             lanes[index].isReady = false
             lanes[index].queue.removeAll()
         }
-        transport.failQuestions(to: id, "the connection to it was closed")
+        transport.failQuestions(to: id, LinkFailure("the connection to it was closed"))
     }
 }
 
@@ -243,7 +231,7 @@ private final class LinkHandler: ChannelInboundHandler {
     private let generation: Int
     private let lane: PeerFrame.Lane
     private let decoder: FrameDecoder
-    private var failure: String?
+    private var failure: LinkFailure?
     private var validity: CertificateValidity?
     private var isWelcome = false
     private var timer: Scheduled<Void>?
@@ -259,17 +247,18 @@ private final class LinkHandler: ChannelInboundHandler {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard let event = event as? TLSEstablished else { return context.fireUserInboundEventTriggered(event) }
         guard let peer = event.peer.flatMap({ PeerIdentity($0) }) else {
-            failure = "the other side isn't a node: its certificate names none"
+            failure = LinkFailure("the other side isn't a node: its certificate names none")
             return context.close(promise: nil)
         }
         // The address may belong to another node by now.
         guard peer.node == link.id else {
-            failure = "node \(peer.node) answers there instead of \(link.id): another node uses its address"
+            failure = LinkFailure(
+                "node \(peer.node) answers there instead of \(link.id): another node uses its address")
             return context.close(promise: nil)
         }
         validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
         guard let validity, link.accepts(validity) else {
-            failure = CertificateValidity.outdated
+            failure = LinkFailure(CertificateValidity.outdated)
             return context.close(promise: nil)
         }
         var buffer = context.channel.allocator.buffer(capacity: 256)
@@ -279,7 +268,7 @@ private final class LinkHandler: ChannelInboundHandler {
         timer = context.eventLoop.scheduleTask(in: StoreLimits.helloTimeout) {
             let (handler, context) = bound.value
             if !handler.isWelcome {
-                handler.failure = "it does not answer"
+                handler.failure = LinkFailure("it does not answer")
                 context.close(promise: nil)
             }
         }
@@ -297,12 +286,13 @@ private final class LinkHandler: ChannelInboundHandler {
             return
         }
         guard case .welcome(let welcome) = frame else {
-            failure = "it doesn't use the protocol of nodes"
+            failure = LinkFailure("it doesn't use the protocol of nodes")
             return context.close(promise: nil)
         }
         guard welcome.refusal.isEmpty else {
-            failure = "it refuses this node: \(welcome.refusal)"
-            link.refused(welcome.refusal)
+            let refusal = LinkFailure(refusal: welcome.refusal)
+            failure = refusal
+            link.refused(refusal)
             return context.close(promise: nil)
         }
         isWelcome = true
@@ -316,12 +306,12 @@ private final class LinkHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if failure == nil { failure = connectionFailure(error) }
+        if failure == nil { failure = LinkFailure(connectionFailure(error)) }
         context.close(promise: nil)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
         timer?.cancel()
-        link.fail(index, generation, failure ?? "the connection ended")
+        link.fail(index, generation, failure ?? LinkFailure("the connection ended"))
     }
 }

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Synchronization
 import TLS
+import Topology
 
 /// Accepts the connections of other nodes, and decides which nodes to admit.
 final class PeerListener: @unchecked Sendable {  // mutable state is confined to the transport's loop
@@ -83,11 +84,14 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             return answer("you expect node \(hello.to), this is \(own.node)")
         }
         if hello.from == own.node {
-            return answer("copied id: you have the id of this node, \(own.node); wipe your directory and join")
+            return answer(
+                PeerRefusal.duplicateID.prefix
+                    + "you have the id of this node, \(own.node); wipe your directory and join")
         }
         if transport.removed.contains(hello.from) {
             return answer(
-                "revoked: node \(hello.from) was removed from this cluster; wipe its directory and join as a new node")
+                PeerRefusal.removed.prefix
+                    + "\(hello.from) was removed from this cluster; wipe its directory and join as a new node")
         }
         let start = StartLedger.Start(
             epoch: hello.epoch, run: hello.run, isStored: hello.isStored, isFresh: hello.isFresh, source: source,
@@ -115,7 +119,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
         case .copy:
             // The next attempt succeeds if this is the original after all.
             transport.callBack(id)
-            return StartLedger.copyMark
+            return PeerRefusal.duplicateID.prefix
                 + "two hosts run as \(transport.name(of: id)), and the one at \(evidence.host ?? "its address") counts; "
                 + "on the other one: systemctl disable --now selvage"
         case .outdated(let outdated):

@@ -154,7 +154,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     }
     func name(of id: NodeID) -> String { names[id] ?? "node \(id)" }
     func isConnected(_ id: NodeID) -> Bool { links[id]?.isConnected ?? false }
-    func problem(of id: NodeID) -> String? { links[id]?.problem }
+    func failure(of id: NodeID) -> LinkFailure? { links[id]?.failure }
     /// The host of a node's address according to the cluster.
     func recordedHost(of id: NodeID) -> String? { (addresses.recorded[id] ?? addresses.configured[id])?.host }
     /// See ``PeerLink/resident``.
@@ -243,7 +243,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     }
 
     /// Fails all pending requests to a node.
-    func failQuestions(to id: NodeID, _ reason: String) {
+    func failQuestions(to id: NodeID, _ reason: LinkFailure) {
         for (number, request) in requests where request.to == id {
             requests[number] = nil
             request.timer.cancel()
@@ -272,7 +272,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         let timer = loop.scheduleTask(in: timeout) { [self] in
             requests[number] = nil
             promise.fail(
-                StoreRefusal.unreachable(name(of: id), problem(of: id) ?? "it did not answer in time"))
+                StoreRefusal.unreachable(name(of: id), failure(of: id) ?? LinkFailure("it did not answer in time")))
         }
         requests[number] = (id, promise, timer)
         // Requests and responses may be large, so they must not delay heartbeats and votes.

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 
 /// The starts of another node, and the decision which of them to admit. Each start has a number, which the node's disk
 /// counts, and a random run.
@@ -38,9 +39,6 @@ struct StartLedger {
         case copy
         case outdated(OutdatedStart)
     }
-
-    /// The beginning of the refusal of a copy, in all versions.
-    static let copyMark = "copied id: "
 
     private(set) var admitted: Start?
     private(set) var confirmed: Start?
@@ -96,19 +94,15 @@ package struct OutdatedStart: Sendable, Equatable {
     /// Whether the node's disk had a higher number once, so that it may have lost votes and entries too.
     package var isRestored: Bool
 
-    private static let numberMark = "has already run start "
+    /// The refusal as nodes send it.
+    package var refusal: String { PeerRefusal.outdatedStart(latest: latest, isRestored: isRestored).prefix }
 
-    /// The refusal as text, which keeps the words of versions before 0.4.
-    package var refusal: String {
-        "\(isRestored ? "restored disk" : "repeated start"): this node \(Self.numberMark)\(latest)"
-    }
+    /// Parses a refusal; `nil` if it has another reason.
+    package init?(refusal: String) { self.init(PeerRefusal(message: refusal)) }
 
-    /// Reads a refusal of any version; `nil` if it has another reason.
-    package init?(refusal: String) {
-        guard let mark = refusal.firstRange(of: Self.numberMark),
-            let latest = UInt64(refusal[mark.upperBound...].prefix { $0.isASCII && $0.isNumber }), latest < 1 << 62
-        else { return nil }
-        self.init(latest: latest, isRestored: refusal.contains("restored disk"))
+    init?(_ refusal: PeerRefusal) {
+        guard case .outdatedStart(let latest, let isRestored) = refusal else { return nil }
+        self.init(latest: latest, isRestored: isRestored)
     }
 
     init(latest: UInt64, isRestored: Bool) {

@@ -124,7 +124,7 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
         case chain
         case translation
         /// Security groups, with their rules as users read them.
-        case security([String])
+        case security([SecurityRuleLabel])
     }
 
     package let path: DevicePath

@@ -66,7 +66,10 @@ extension PolicyTables {
                 return ChainSource.Line(place: number, condition: condition, action: .accept, target: -1)
             }
             let source = ChainSource(group.path, lines) { indexOfGroup[DevicePath(tenant: tenant, name: $0)] ?? -1 }
-            let names = rules.map { "\($0.id): \(isInward ? "lets in" : "lets out") \($0)" }
+            let names = rules.map {
+                SecurityRuleLabel(
+                    id: $0.id, text: ReleasedText.securityRule("\($0)", isIngress: isInward), isBuiltIn: false)
+            }
             put(ChainProgram(source, tag: .portGroup(group.path), kind: .security(names)), at: index)
         }
     }
@@ -117,28 +120,30 @@ extension PolicyTables {
         guard let place = security.ofSet[set], let first = set.first else { return }
         for (index, isInward) in [(place.inward, true), (place.outward, false)] {
             var lines: [ChainSource.Line] = []
-            var names: [String] = []
-            func add(_ name: String, _ condition: Condition, _ action: ChainEntry.Action, _ target: Int32 = -1) {
+            var names: [SecurityRuleLabel] = []
+            func add(
+                _ id: String, _ text: String, _ condition: Condition, _ action: ChainEntry.Action, _ target: Int32 = -1
+            ) {
                 lines.append(.init(place: lines.count, condition: condition, action: action, target: target))
-                names.append(name)
+                names.append(SecurityRuleLabel(id: id, text: text, isBuiltIn: true))
             }
             for (name, condition) in PolicyTables.basics(isInward: isInward) {
-                add("\(name): accept", condition, .accept)
+                add(name, "accept", condition, .accept)
             }
             let groups = set.compactMap { security.groups[$0] }
             if !isInward, groups.allSatisfy(\.outward.isEmpty) {
                 var invalid = Condition()
                 invalid.states = [.invalid]
-                add("invalid: drop, of no connection", invalid, .drop)
-                add("rest: accept, its groups let out everything", Condition(), .accept)
+                add("invalid", "drop, of no connection", invalid, .drop)
+                add("rest", "accept, its groups let out everything", Condition(), .accept)
             } else {
                 for group in groups {
                     guard let chain = security.ofGroup[group.path] else { continue }
                     add(
-                        "group \(group.path.name): its rules", Condition(), .jump,
+                        "group \(group.path.name)", "its rules", Condition(), .jump,
                         isInward ? chain.inward : chain.outward)
                 }
-                add("rest: drop, no group lets it \(isInward ? "in" : "out")", Condition(), .drop)
+                add("rest", ReleasedText.defaultDeny(isIngress: isInward), Condition(), .drop)
             }
             let title = set.map(\.name).joined(separator: ", ")
             let path = DevicePath(tenant: first.tenant, name: title)

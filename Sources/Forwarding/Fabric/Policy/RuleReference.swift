@@ -12,12 +12,22 @@ package struct RuleReference: Sendable, Hashable {
 
 /// A rule and its list as users know them.
 package struct RuleName: Sendable, Hashable {
-    /// The list, as in `chain acme/web`, `nat acme/edge` or `group acme/web`.
-    package var list: String
+    package var listName: RuleListName
     package var rule: String
     package var text: String
+    /// See ``SecurityRuleLabel/isBuiltIn``.
+    package var isBuiltIn = false
 
-    package var tenant: String { String(list.prefix { $0 != "/" }.split(separator: " ").last ?? "") }
+    package var list: String { listName.description }
+    package var tenant: String { listName.path.tenant }
+}
+
+/// A compiled security group rule as users see it.
+package struct SecurityRuleLabel: Sendable {
+    package var id: String
+    package var text: String
+    /// Whether all security groups have this rule implicitly, such as the rule that accepts ARP.
+    var isBuiltIn: Bool
 }
 
 extension Fabric {
@@ -36,18 +46,17 @@ extension Fabric {
         switch tables.policy.kind(reference.chain) {
         case .chain:
             guard let rules = topology.chains[path]?.rules, rules.indices.contains(place) else { return nil }
-            return RuleName(list: "chain \(path)", rule: rules[place].id, text: rules[place].description)
+            return RuleName(listName: .init(.chain, path), rule: rules[place].id, text: rules[place].description)
         case .translation:
             guard let translation = topology.routers[path]?.translation, let rule = translation.rule(place) else {
                 return nil
             }
-            return RuleName(list: "\(rule.list) \(path)", rule: rule.id, text: rule.text)
+            return RuleName(listName: .init(rule.list, path), rule: rule.id, text: rule.text)
         case .security(let rules):
             guard rules.indices.contains(place) else { return nil }
-            let parts = rules[place].split(separator: ":", maxSplits: 1)
+            let rule = rules[place]
             return RuleName(
-                list: "group \(path)", rule: parts.first.map(String.init) ?? "",
-                text: parts.dropFirst().first.map { String($0.drop { $0 == " " }) } ?? "")
+                listName: .init(.securityGroup, path), rule: rule.id, text: rule.text, isBuiltIn: rule.isBuiltIn)
         }
     }
 }

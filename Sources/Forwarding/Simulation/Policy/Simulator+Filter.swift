@@ -308,8 +308,10 @@ extension Simulator {
         switch fabric.tables.policy.kind(chain) {
         case .translation:
             guard let rule = fabric.topology.routers[path]?.translation.rule(Int(entry.rule)) else { return }
-            noteDevice("rule", path, "\(rule.list) \(rule.id): \(rule.text)")
-        case .security(let rules): noteDevice("group", path, rules[Int(entry.rule)])
+            noteDevice("rule", path, "\(rule.list.rawValue) \(rule.id): \(rule.text)")
+        case .security(let rules):
+            let rule = rules[Int(entry.rule)]
+            noteDevice("group", path, "\(rule.id): \(rule.text)")
         case .chain:
             guard let rule = fabric.topology.chains[path]?.rules[Int(entry.rule)] else { return }
             noteDevice("rule", path, "\(rule.id): \(rule)")

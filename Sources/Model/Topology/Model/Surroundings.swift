@@ -50,7 +50,7 @@ package struct Surroundings {
         let others = Set(borrowed.compactMap(\.tenant))
         let problems = checks(topology).filter { problem in
             !others.contains { problem.object.hasPrefix($0 + "/") }
-                && !assumedPorts.contains { problem.reason.contains($0.description) }
+                && problem.missingPort.map(assumedPorts.contains) != true
         }
         for key in borrowed { topology[key] = nil }
         return problems

@@ -71,10 +71,10 @@ extension FloatingAddress: CustomStringConvertible {
 
 extension Translation {
     /// The rule at a counter index. Virtual addresses follow the other rules.
-    package func rule(_ place: Int) -> (list: String, id: String, text: String)? {
-        if rules.indices.contains(place) { return ("nat", rules[place].id, rules[place].description) }
+    package func rule(_ place: Int) -> (list: RuleListName.Kind, id: String, text: String)? {
+        if rules.indices.contains(place) { return (.nat, rules[place].id, rules[place].description) }
         guard virtual.indices.contains(place - rules.count) else { return nil }
-        return ("vip", virtual[place - rules.count].id, virtual[place - rules.count].description)
+        return (.vip, virtual[place - rules.count].id, virtual[place - rules.count].description)
     }
 
 }

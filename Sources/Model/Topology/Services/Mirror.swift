@@ -234,7 +234,9 @@ extension Topology {
             }
         case .port(let path):
             guard let port = ports[path] else {
-                problem("goes to port \(path), which does not exist", "create it, or name another")
+                found.add(
+                    name, "goes to port \(path), which does not exist",
+                    remedy: "create it, or name another", missingPort: path)
                 break
             }
             if port.kind == .router || port.isMonitor {

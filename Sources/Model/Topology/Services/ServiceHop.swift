@@ -79,9 +79,9 @@ extension ServiceHop: Record {
 
 extension Topology {
     func checkServices(of port: Port, _ found: inout [Problem]) {
-        func problem(_ reason: String, _ remedy: String, _ place: Int? = nil) {
+        func problem(_ reason: String, _ remedy: String, _ place: Int? = nil, missingPort: PortPath? = nil) {
             let name = "\(port.path) services" + (place.map { " \($0 + 1)" } ?? "")
-            found.add(name, reason, remedy: remedy)
+            found.add(name, reason, remedy: remedy, missingPort: missingPort)
         }
         if port.kind == .router || port.isMonitor {
             problem("aren't supported on a router's port", "set them on a machine's port")
@@ -106,7 +106,9 @@ extension Topology {
                 most: ServiceHop.mostConditions, &found)
             for path in hop.ports {
                 guard let service = ports[path] else {
-                    problem("goes through \(path), which does not exist", "create it, or name another", place)
+                    problem(
+                        "goes through \(path), which does not exist", "create it, or name another", place,
+                        missingPort: path)
                     continue
                 }
                 if mirrors.values.contains(where: { $0.target.port == path }) {

@@ -79,7 +79,9 @@ final class NodeExaminer: Sendable {
         let paths = await destinations(state)
             .concurrentMap { [self] destination in
                 await destination.examine(from: port, listener) { [self] watch in
-                    guard let node = destination.node else { throw StoreRefusal.unreachable(destination.name, "no ID") }
+                    guard let node = destination.node else {
+                        throw StoreRefusal.unreachable(destination.name, LinkFailure("no ID"))
+                    }
                     return try await ask(node, toHear: watch)
                 }
             }

@@ -102,7 +102,7 @@ extension NodeResponder {
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
             notAfter: certificate.notAfter)
         var joiner = caller
-        joiner.name = "token \(token.id)"
+        joiner.principal = .other("token \(token.id)")
         try await submit(
             try release(addressOf: request) + [
                 .join(

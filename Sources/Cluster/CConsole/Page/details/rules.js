@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The rules that apply to an object, with the packets that matched them.
 import { live } from "../core/live.js";
+import { parseSecurityRule } from "../core/released.js";
 import { number, tenantOf, time } from "../core/words.js";
 import { hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
@@ -48,10 +49,10 @@ function packets(hits) {
 function groupRules(group, hits) {
     return /** @type {const} */ (["in", "out"]).map((side) => {
         if (side === "out" && !group.out) return hint("It lets out everything. Answers always pass.");
-        const own = rows(group[side] ?? [], hits.filter((hit) => hit.text.startsWith(`lets ${side}`)));
+        const own = rows(group[side] ?? [], hits.filter((hit) => parseSecurityRule(hit).allows === side));
         const rest = [
             [state("dropped", "what no group allows is dropped"), small("rule rest")],
-            packets(hits.filter((hit) => hit.text.endsWith(`lets it ${side}`))),
+            packets(hits.filter((hit) => parseSecurityRule(hit).denies === side)),
         ];
         return table([`Lets ${side}`, "Hits"], [...own, rest]);
     });

@@ -2,6 +2,7 @@
 // Asks for the two ends of a packet, and tells its way.
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
+import { parseRuleName } from "../core/released.js";
 import { address, go, route, varied } from "../core/route.js";
 import { mayWrite } from "../core/session.js";
 import { deviceOf, tenantOf } from "../core/words.js";
@@ -52,21 +53,20 @@ function arrival({ ports, steps }) {
     );
 }
 
-/** @param {string} verdict */
-function plainly(verdict) {
-    return verdict.replace(/^drop: |, and tell the sender$/g, "")
-        .replace(/^forward.*/, "The bridge doesn't know that address, and tries all its ports")
-        .replace(/^wait for the MAC of (.*)/, "It passes the router if $1 answers a request for its MAC")
-        .replace("no other port in the network", "no machine of the bridge has that address");
+/** @param {import("../core/released.js").Verdict} verdict */
+function plainly({ kind, detail, cause }) {
+    if (kind === "flooded") return "The bridge doesn't know that address, and tries all its ports";
+    if (kind === "awaiting-neighbor") return `It passes the router if ${detail} answers a request for its MAC`;
+    return cause === "no-receiver" ? "no machine of the bridge has that address" : detail;
 }
 
 /** @param {import("./journey.js").Journey} journey */
 function outcome(journey) {
     const { verdict, stop, rule } = journey;
-    if (verdict === "forward") return arrival(journey);
-    if (verdict === "answered") return callout("good", h("strong", {}, "The network answers it by itself"));
+    if (verdict.kind === "forwarded") return arrival(journey);
+    if (verdict.kind === "answered") return callout("good", h("strong", {}, "The network answers it by itself"));
     if (!stop) return callout("warn", h("strong", {}, plainly(verdict)));
-    const holder = rule?.split(/[ ,]/)[1];
+    const holder = rule && parseRuleName(rule).name;
     return callout(
         "bad",
         h("strong", {}, "Dropped at ", objectLink("port", stop)),

@@ -3,6 +3,7 @@
 import { request } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
+import { isByNode } from "../core/released.js";
 import { go, route, varied } from "../core/route.js";
 import { mayWrite } from "../core/session.js";
 import { time } from "../core/words.js";
@@ -54,7 +55,7 @@ function entry(change) {
     const { revision, items, who, origin } = change;
     const events = items.filter((item) => item.action === "event");
     const isOfTopology = events.length < items.length && events.every((event) => event.kind === "revision");
-    const canUndo = mayWrite() && isOfTopology && !change.isAutomatic && !who.startsWith("node ");
+    const canUndo = mayWrite() && isOfTopology && !change.isAutomatic && !isByNode(change);
     const author = h(
         "div",
         {},

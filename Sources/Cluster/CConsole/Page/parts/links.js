@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Links to objects on the map.
 import { h } from "../core/dom.js";
+import { parseRuleName } from "../core/released.js";
 import { address, route } from "../core/route.js";
 import { ownTenant } from "../core/session.js";
 import { tenantOf } from "../core/words.js";
@@ -50,7 +51,7 @@ export function objectLink(kind, name, text = name) {
 
 /** @param {string} text such as `group acme/db, rule sql` */
 export function ruleLink(text) {
-    const [, list, name, rest] = /^(\w+) ([^\s,]+)(.*)$/.exec(text) ?? [];
+    const { list, name, rest } = parseRuleName(text);
     const kind = HOLDERS[list];
     return kind ? [objectLink(kind, name, `${list} ${name}`), rest] : text;
 }
