@@ -104,7 +104,8 @@ package struct Destination: Sendable {
         await within(seconds: seconds) {
             guard let context = try? TLSContext(identity: nil, authorities: [], verification: .none) else { return nil }
             let client = APIClient(
-                .tls(host: place.host, port: place.port, context, name: nil), timeoutSeconds: seconds)
+                .tls(host: place.host, port: place.port, context, name: nil), timeoutSeconds: seconds,
+                maxBodyBytes: ClientLimits.unverifiedBodyBytes)
             return try? await client.send(method, path, body: body)
         } ?? nil
     }

@@ -218,7 +218,8 @@ package enum Founding {
         // First get the authorities, without verification. Only the one with the token's fingerprint is trusted.
         let stranger = try TLSContext(identity: nil, authorities: [], verification: .none)
         let told: AuthoritiesAnswer = try await APIClient(
-            .tls(host: address.host, port: address.port, stranger, name: nil)
+            .tls(host: address.host, port: address.port, stranger, name: nil),
+            maxBodyBytes: ClientLimits.unverifiedBodyBytes
         ).value("GET", "/v1/cluster/authorities")
         guard
             let authority = told.authorities.compactMap({ try? Certificate(pem: $0.certificate) })

@@ -32,7 +32,7 @@ package enum StoreLimits {
     /// Bytes of log entries after which a checkpoint comes earlier.
     static let checkpointBytes = 64 << 20
     /// Bytes of a snapshot that is received.
-    static let snapshotBytes = 4 << 30
+    package static let snapshotBytes = 4 << 30
     /// Time for which a node waits for its disk, seconds: for a small file, and when it stops.
     static let syncSeconds = 3
     /// Bytes of a response to another node.

@@ -40,12 +40,12 @@ package final class MetadataRelay: Sendable {
             case 500...: report("answers with status \(response.status)")
             default: report(nil)
             }
-            guard response.body.count <= PageQuestion.longestPage else {
-                return MetadataRequest.head("502 Bad Gateway")
-            }
             return MetadataRequest.head(
                 "\(response.status) \(HTTPResponseStatus(statusCode: response.status).reasonPhrase)",
                 type: response.headers["content-type"] ?? "text/plain", length: response.body.count) + response.body
+        } catch is ResponseTooLarge {
+            // One instance's oversized user data is no failure of the service, so it raises no alarm.
+            return MetadataRequest.head("502 Bad Gateway")
         } catch {
             report("fails (\(error))")
             return MetadataRequest.head("502 Bad Gateway")
@@ -80,7 +80,7 @@ package final class MetadataRelay: Sendable {
             ("X-Tenant-ID", instance.project), ("X-Forwarded-For", "\(question.client.address)"),
         ]
         let request = question.request
-        return try await APIClient(target, timeoutSeconds: timeoutSeconds)
+        return try await APIClient(target, timeoutSeconds: timeoutSeconds, maxBodyBytes: PageQuestion.longestPage)
             .send(request.method, request.target, headers: fields, body: request.body, type: "application/octet-stream")
     }
 }

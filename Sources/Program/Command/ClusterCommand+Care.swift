@@ -24,8 +24,11 @@ extension ClusterCommand {
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
 
             func perform() async throws {
-                let answer = try await client.call(
-                    "GET", "/v1/cluster/snapshot", query: stale ? [("stale", "true")] : [])
+                let answer = try await client.ask { node in
+                    var node = node
+                    node.maxBodyBytes = StoreLimits.snapshotBytes
+                    return try await node.call("GET", "/v1/cluster/snapshot", query: stale ? [("stale", "true")] : [])
+                }
                 // Check that the snapshot is complete before it replaces the file. It may be newer than this command.
                 let outline = try SnapshotFile.check(answer.body)
                 try Files.replace(file, answer.body)

@@ -3,6 +3,7 @@ import ArgumentParser
 import Client
 import Fields
 import Foundation
+import NIOCore
 import Topology
 
 /// `selvage watch`.
@@ -24,20 +25,12 @@ struct WatchCommand: ReportingCommand {
         if let revision { query.append(("revision", "\(revision)")) }
         if let kind { query.append(("kind", try Objects.kind(kind).name)) }
         if let tenant { query.append(("tenant", tenant)) }
-        var response = APIClient.Response(status: 0, headers: [:], body: [])
-        for try await part in try client.clients()[0].stream("GET", "/v1/watch", query: query) {
-            switch part {
-            case .head(let status, _): response.status = status
-            case .body(let bytes):
-                response.body += bytes
-                guard response.status == 200, bytes.contains(10) else { continue }
-                // A part may end inside an event, even inside a character.
-                let events = response.body.split(separator: [10, 10], omittingEmptySubsequences: false)
-                for event in events.dropLast() { try show(String(decoding: event, as: UTF8.self)) }
-                response.body = Array(events.last ?? [])
-            }
+        let response = try await client.clients()[0].stream("GET", "/v1/watch", query: query)
+        guard response.status == 200 else { throw APIClient.refusal(try await response.collect()) }
+        var splitter = ServerSentEventSplitter(maxEventBytes: ClientLimits.bodyBytes)
+        try await response.forEachChunk { chunk in
+            for event in try splitter.append(Array(buffer: chunk)) { try show(event) }
         }
-        if response.status != 200 { throw APIClient.refusal(response) }
     }
 
     private func show(_ event: String) throws {

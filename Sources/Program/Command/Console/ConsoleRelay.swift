@@ -40,22 +40,16 @@ final class ConsoleRelay: Responder, RequestGate {
 
     private func pass(_ head: HTTPRequestHead, _ body: ByteBuffer) async -> Reply {
         let place = current.load(ordering: .relaxed)
-        let parts = nodes[place].stream(
-            head.method.rawValue, head.uri, headers: head.headers["if-match"].map { ("If-Match", $0) },
-            body: body.bytes,
-            type: head.headers.first(name: "content-type") ?? "application/json")
         do {
-            guard case .head(let status, let headers)? = try await parts.first(where: { _ in true }) else {
-                throw Complaint("the node gave no answer")
-            }
+            let response = try await nodes[place].stream(
+                head.method.rawValue, head.uri, headers: head.headers["if-match"].map { ("If-Match", $0) },
+                body: body.bytes,
+                type: head.headers.first(name: "content-type") ?? "application/json")
+            let (status, headers) = (response.status, response.headers)
             return Reply(
                 status: status, type: headers["content-type"] ?? "",
                 headers: headers.filter { $0.key == "etag" || $0.key.hasPrefix("selvage-") }.map { ($0, $1) },
-                body: status == 204
-                    ? .none
-                    : .stream { send in
-                        for try await case .body(let bytes) in parts { try await send(ByteBuffer(bytes: bytes)) }
-                    })
+                body: status == 204 ? .none : .stream { send in try await response.forEachChunk(send) })
         } catch {
             _ = current.compareExchange(expected: place, desired: (place + 1) % nodes.count, ordering: .relaxed)
             return .error(APIError(502, "no-node", "The node can't be reached", "\(error)"))

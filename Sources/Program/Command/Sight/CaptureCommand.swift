@@ -3,6 +3,7 @@ import ArgumentParser
 import Client
 import Foundation
 import Linux
+import NIOCore
 
 /// `selvage capture`.
 struct CaptureCommand: ReportingCommand {
@@ -29,26 +30,17 @@ struct CaptureCommand: ReportingCommand {
             _ = try await node.call("GET", "/healthz")
             return node
         }
-        var response = APIClient.Response(status: 0, headers: [:], body: [])
-        var file = STDOUT_FILENO
-        for try await part in node.stream(
+        let response = try await node.stream(
             "GET", "/v1/capture", query: given(["port": port, "count": count, "seconds": seconds]))
-        {
-            switch part {
-            case .head(let status, let headers):
-                response.status = status
-                guard status == 200 else { continue }
-                if write != "-" { file = open(write, O_WRONLY | O_CREAT | O_TRUNC, 0o600) }
-                if file < 0 { throw SystemError(errno, "write \(write)") }
-                note("capturing at \(headers["selvage-port"] ?? port); frames beyond 20 Mbit/s are left out")
-                noteSilent([headers["selvage-silent"] ?? ""].filter { !$0.isEmpty })
-            case .body(let bytes) where response.status != 200: response.body += bytes
-            case .body(let bytes):
-                if writeOut(bytes, to: file) { continue }
-                if errno == EPIPE { return }
-                throw SystemError(errno, "write the capture")
-            }
+        guard response.status == 200 else { throw APIClient.refusal(try await response.collect()) }
+        let file = write == "-" ? STDOUT_FILENO : open(write, O_WRONLY | O_CREAT | O_TRUNC, 0o600)
+        if file < 0 { throw SystemError(errno, "write \(write)") }
+        note("capturing at \(response.headers["selvage-port"] ?? port); frames beyond 20 Mbit/s are left out")
+        noteSilent([response.headers["selvage-silent"] ?? ""].filter { !$0.isEmpty })
+        try await response.forEachChunk { chunk in
+            if writeOut(Array(buffer: chunk), to: file) { return }
+            if errno == EPIPE { throw ExitCode.success }
+            throw SystemError(errno, "write the capture")
         }
-        if response.status != 200 { throw APIClient.refusal(response) }
     }
 }
