@@ -128,7 +128,8 @@ let clusterLayer: [Target] = [
         ["Consensus", "Fields", "Linux", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix], compact),
     target("Cluster/Diagnosis", ["Fields", "Wire"], small),
     target("Cluster/Answers", ["Fields", "Reachability", "Topology", "Wire"], small),
-    target("Cluster/Client", ["Answers", "Fields", "Store", "TLS", "Topology", nioCore, nioHTTP, nioPosix], small),
+    target(
+        "Cluster/Client", ["Answers", "Fields", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix], small),
     target(
         "Cluster/Founding",
         ["Answers", "Client", "Consensus", "Linux", "Store", "TLS", "Topology", "Wire", nioCore, nioPosix], small),

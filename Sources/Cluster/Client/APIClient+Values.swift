@@ -3,6 +3,7 @@ import Answers
 import Fields
 import FoundationEssentials
 import Topology
+import Wire
 
 /// An error response of a node.
 package struct APIRefusal: Error, Sendable, CustomStringConvertible {
@@ -18,7 +19,8 @@ package struct APIRefusal: Error, Sendable, CustomStringConvertible {
         if problems.isEmpty { return detail }
         return problems.map { problem in
             let object = problem.object.isEmpty ? "" : "\(problem.object): "
-            return "\(object)\(problem.reason)\n    \(problem.remedy)"
+            return
+                "\((object + problem.reason).escapingControlCharacters)\n    \(problem.remedy.escapingControlCharacters)"
         }
         .joined(separator: "\n")
     }

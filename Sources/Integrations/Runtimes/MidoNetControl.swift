@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
 import Machines
+import Wire
 
 /// `mm-ctl`, which libvirt and Nova call for interfaces of MidoNet's port type.
 enum MidoNetControl {
@@ -46,6 +47,9 @@ enum MidoNetControl {
     }
 
     private static func fail(_ text: String, status: Int32) -> Int32 {
+        let text = text.split(separator: "\n", omittingEmptySubsequences: false).map {
+            String($0).escapingControlCharacters
+        }.joined(separator: "\n")
         _ = write(STDERR_FILENO, text + "\n", text.utf8.count + 1)
         return status
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import Topology
+import Wire
 
 /// All errors of a manifest.
 package struct ManifestError: Error, Encodable, CustomStringConvertible {
@@ -31,9 +32,9 @@ package struct ManifestError: Error, Encodable, CustomStringConvertible {
     package var description: String {
         var text = ""
         for item in items {
-            text += item.line > 0 ? "\(file):\(item.line):\(item.column): " : "\(file): "
-            text += item.object.isEmpty ? item.reason : "\(item.object): \(item.reason)"
-            text += "\n    \(item.remedy)\n"
+            let place = item.line > 0 ? "\(file):\(item.line):\(item.column): " : "\(file): "
+            let reason = item.object.isEmpty ? item.reason : "\(item.object): \(item.reason)"
+            text += "\((place + reason).escapingControlCharacters)\n    \(item.remedy.escapingControlCharacters)\n"
         }
         return text + (items.count == 1 ? "1 error." : "\(items.count) errors.")
     }

@@ -22,7 +22,7 @@ struct CheckCommand: ReportingCommand {
     }
 
     func perform() async throws {
-        if schema { return print(String(decoding: ManifestSchema.document.json, as: UTF8.self)) }
+        if schema { return printVerbatim(String(decoding: ManifestSchema.document.json, as: UTF8.self)) }
         var errors: [ManifestError] = []
         for file in files {
             do throws(ManifestError) {
@@ -30,7 +30,7 @@ struct CheckCommand: ReportingCommand {
                 if output.isTable { print("\(file): no mistakes") }
             } catch { errors.append(error) }
         }
-        try output.show(errors) { for error in errors { note("\(error)") } }
+        try output.show(errors) { for error in errors { note(lines: "\(error)") } }
         if !errors.isEmpty { throw ExitCode(ExitStatus.failed) }
     }
 

@@ -83,10 +83,10 @@ extension ClusterCommand {
                     file, node.node, cluster: cluster, in: NodeDirectory(node.data))
                 try output.show(["cluster": done.cluster, "node": node.name]) {
                     print(
-                        """
-                        Cluster \(done.cluster) has the topology of revision \(done.revision); its first node is \(node.name).
-                        Start it:             \(ClusterCommand.start(node.data))
-                        """)
+                        lines: """
+                            Cluster \(done.cluster) has the topology of revision \(done.revision); its first node is \(node.name).
+                            Start it:             \(ClusterCommand.start(node.data))
+                            """)
                 }
             }
         }
@@ -112,37 +112,35 @@ extension ClusterCommand {
             let directory = NodeDirectory(data)
             let identity = try directory.identity()
             guard cluster == identity.cluster else {
-                FileHandle.standardError.write(
-                    Data(
+                note(
+                    lines:
                         """
                         refused: recovery drops every other node of the cluster
                             if that is what you want, add --cluster \(identity.cluster)
-
-                        """.utf8))
+                        """)
                 throw ExitCode(ExitStatus.failed)
             }
             let survey = try await Founding.survey(directory)
             if !force, survey.isMajorityAlive {
                 let leader = survey.leader.map { "; \($0) leads" } ?? ""
-                FileHandle.standardError.write(
-                    Data(
+                note(
+                    lines:
                         """
                         refused: a majority is alive: \(survey.answering.joined(separator: ", ")) answer\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node votes" : "")\(leader)
                             the cluster does not need to be recovered: start this node again, or remove it and let it join again
-
-                        """.utf8))
+                        """)
                 throw ExitCode(ExitStatus.failed)
             }
             let done = try Founding.recover(directory)
             try output.show(["cluster": done.cluster, "node": identity.name]) {
                 print(
-                    """
-                    \(identity.name) is the only node of the new cluster \(done.cluster).
-                    Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
-                    Lost: changes that the other nodes committed and \(identity.name) hadn't received.
-                    Start it:             \(ClusterCommand.start(data))
-                    Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
-                    """)
+                    lines: """
+                        \(identity.name) is the only node of the new cluster \(done.cluster).
+                        Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
+                        Lost: changes that the other nodes committed and \(identity.name) hadn't received.
+                        Start it:             \(ClusterCommand.start(data))
+                        Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
+                        """)
             }
         }
     }

@@ -109,11 +109,11 @@ extension ClusterCommand {
             }
             try output.show(["cluster": cluster, "id": id, "node": node.name]) {
                 print(
-                    """
-                    Cluster \(cluster) (\(id)) has its first node, \(node.name).
-                    Start it:             \(ClusterCommand.start(node.data))
-                    Let others join:      selvage cluster token
-                    """)
+                    lines: """
+                        Cluster \(cluster) (\(id)) has its first node, \(node.name).
+                        Start it:             \(ClusterCommand.start(node.data))
+                        Let others join:      selvage cluster token
+                        """)
             }
         }
     }
@@ -174,10 +174,10 @@ extension ClusterCommand {
             let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
             try output.show(["cluster": cluster, "node": node.name, "role": "\(role)"]) {
                 print(
-                    """
-                    \(node.name) joined cluster \(cluster) and becomes a \(role).
-                    Start it:             \(ClusterCommand.start(node.data))
-                    """)
+                    lines: """
+                        \(node.name) joined cluster \(cluster) and becomes a \(role).
+                        Start it:             \(ClusterCommand.start(node.data))
+                        """)
             }
         }
 

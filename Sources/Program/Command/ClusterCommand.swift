@@ -164,7 +164,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 print("hosts of version 0.4 or later drop its tunnel packets from now on")
                 print("they send to it until: selvage delete host \(node)")
                 print("it knew:")
-                for secret in secrets { print("  \(secret.secret)\n      \(secret.remedy)") }
+                for secret in secrets { print(lines: "  \(secret.secret)\n      \(secret.remedy)") }
             }
         }
 

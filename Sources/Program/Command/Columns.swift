@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Aligns text in columns, which stay apart however long the words are.
 enum Columns {
     /// Pads each column to its longest cell, with two spaces in between and no trailing spaces.
     static func lines(_ rows: [[String]]) -> [String] {
+        // Escape before measuring, because escapes are wider.
+        let rows = rows.map { $0.map(\.escapingControlCharacters) }
         var widths: [Int] = []
         for row in rows {
             widths += Array(repeating: 0, count: max(0, row.count - widths.count))

@@ -9,6 +9,7 @@ import Founding
 import Linux
 import Manifest
 import Store
+import Wire
 
 /// The file of `selvage doctor --bundle`: one text, so that users can read what they send.
 ///
@@ -49,6 +50,8 @@ struct DoctorBundle {
         sections.append(("topology", topology))
         sections += await logs()
         let text = sections.map { "==== \($0.title) ====\n\(redaction.hide(in: $0.text))\n" }.joined(separator: "\n")
+            .split(separator: "\n", omittingEmptySubsequences: false).map { String($0).escapingControlCharacters }
+            .joined(separator: "\n")
         // Not by renaming another file, because the name may be that of a pipe or a device.
         let number = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         if number < 0 { throw SystemError(errno, "write \(file)") }

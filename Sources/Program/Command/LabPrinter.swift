@@ -20,7 +20,7 @@ enum LabPrinter {
     private static func count(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
     static func status(_ status: LabStatus) {
-        print("lab \(status.name), \(status.manifest)\n")
+        print(lines: "lab \(status.name), \(status.manifest)\n")
         table(
             ["HOST", "ADDRESS", "NODE", "CLUSTER", "REVISION", "REACHES", "PROBLEMS"],
             status.hosts.map {
@@ -55,9 +55,9 @@ enum LabPrinter {
                 ]
             })
         let right = results.filter(\.isRight).count
-        print("\n\(right) of \(results.count) as expected.")
+        print(lines: "\n\(right) of \(results.count) as expected.")
         let wrong = results.filter { !$0.isRight }
-        if !wrong.isEmpty { print("\nWhy? These show each step:") }
+        if !wrong.isEmpty { print(lines: "\nWhy? These show each step:") }
         for result in wrong {
             if let packet = result.packet { print("  selvage trace \(result.from) '\(packet)'") }
         }
@@ -82,14 +82,14 @@ enum LabPrinter {
         let isOnly = !ClientOptions.hasNode && ((try? Lab.runningNames()) ?? []).count < 2
         let name = isOnly ? "" : " --lab \(lab.directory.name)"
         print(
-            """
+            lines: """
 
-            Try:  selvage console\(name)
-                  selvage lab exec\(name) \(first) -- ping \(address)
-                  selvage trace\(name) \(first) 'icmp to \(address)'
-                  selvage flows\(name)
-                  selvage lab down\(name)
-            """)
+                Try:  selvage console\(name)
+                      selvage lab exec\(name) \(first) -- ping \(address)
+                      selvage trace\(name) \(first) 'icmp to \(address)'
+                      selvage flows\(name)
+                      selvage lab down\(name)
+                """)
     }
 
     static func table(_ header: [String], _ rows: [[String]]) {

@@ -82,7 +82,7 @@ struct MemberCommand: ReportingCommand {
         try output.show(members) {
             output.table(Self.columns, members.flatMap(Self.rows), none: "no members")
             // Scripts read lines of members.
-            if isatty(STDOUT_FILENO) == 1 { print("\n\(Self.summary(members))") }
+            if isatty(STDOUT_FILENO) == 1 { print(lines: "\n\(Self.summary(members))") }
         }
     }
 
@@ -132,8 +132,7 @@ struct MemberCommand: ReportingCommand {
             guard let place else {
                 let known = members.map { Self.name($0) }.joined(separator: ", ")
                 throw Complaint(
-                    "\(member) is no member of \(pool): "
-                        + (known.isEmpty ? "it has none" : "it has \(known)") + "; --add adds one")
+                    "\(member) is no member of \(pool): it has \(known.isEmpty ? "none" : known); --add adds one")
             }
             if remove {
                 members.remove(at: place)

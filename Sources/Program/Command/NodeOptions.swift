@@ -74,7 +74,7 @@ struct NodeOptions: ParsableArguments {
                 answers.append((host, try await client.ask(question, arguments, host: target)))
             } catch let error where places.count > 1 && !(error is APIRefusal) {
                 let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
-                note("\(host): \(error)\n    \(remedy)")
+                note(lines: "\(host): \(error)\n    \(remedy)")
             }
         }
         try output?.show(Dictionary(answers.map { ($0.host, $0.answer) }) { a, _ in a }) { try show(answers) }

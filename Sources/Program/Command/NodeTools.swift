@@ -37,7 +37,7 @@ struct TraceCommand: ReportingCommand {
         guard output.isTable else { return try output.show(answer) {} }
         show(answer)
         for next in answer.next {
-            print("\nas it comes back, if the service lets it pass unchanged:")
+            print(lines: "\nas it comes back, if the service lets it pass unchanged:")
             show(next)
         }
     }

@@ -238,7 +238,7 @@ struct ExportCommand: ReportingCommand {
                 "warning: this is too large for selvage apply: use --tenant for each tenant, or selvage cluster snapshot save"
             )
         }
-        guard output.format == .json else { return print(text, terminator: "") }
+        guard output.format == .json else { return printVerbatim(text, terminator: "") }
         try output.show(YAMLReader.parse(text, file: "export", isBounded: false)) {}
     }
 }

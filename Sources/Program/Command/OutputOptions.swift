@@ -22,7 +22,7 @@ struct OutputOptions: ParsableArguments {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         let bytes = Array(try encoder.encode(try value()))
-        print(
+        printVerbatim(
             format == .json
                 ? String(decoding: bytes, as: UTF8.self) : try Value(json: bytes).yamlLines.joined(separator: "\n"))
     }

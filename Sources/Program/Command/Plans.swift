@@ -27,7 +27,7 @@ enum Plans {
         if let impact = plan.impact { show(impact) }
         for breach in plan.breaches ?? [] { print(breach.text) }
         let counts = ["create", "update", "delete"].map { action in plan.items.count { $0.action == action } }
-        if let text = plan.note { note(text) }
+        for line in plan.note?.split(separator: "\n") ?? [] { note(String(line)) }
         if plan.items.isEmpty { return print("nothing to change, revision \(plan.revision)") }
         let text = "\(counts[0]) to create, \(counts[1]) to change, \(counts[2]) to delete"
         let done = "\(counts[0]) created, \(counts[1]) changed, \(counts[2]) deleted"

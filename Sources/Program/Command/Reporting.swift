@@ -8,8 +8,8 @@ struct Complaint: Error, CustomStringConvertible {
     var description: String
     var status: Int32
 
-    init(_ text: String, _ status: Int32 = ExitStatus.failed) {
-        description = text
+    init(_ text: TerminalText, _ status: Int32 = ExitStatus.failed) {
+        description = text.description
         self.status = status
     }
 }
@@ -54,7 +54,7 @@ enum ExitStatus {
 /// Runs a command. Prints an error to standard error, and exits with a status of ``ExitStatus``.
 package func reporting(_ body: () async throws -> Void) async throws {
     do { try await body() } catch let error as ExitCode { throw error } catch {
-        FileHandle.standardError.write(Data("\(error)\n".utf8))
+        note(lines: "\(error)")
         throw ExitCode(ExitStatus.of(error))
     }
 }
@@ -68,14 +68,11 @@ extension ReportingCommand {
     func run() async throws { try await reporting(perform) }
 }
 
-/// Prints a remark to standard error, apart from the output.
-func note(_ text: String) { FileHandle.standardError.write(Data((text + "\n").utf8)) }
-
 /// Asks for confirmation of an irreversible action. Without a terminal it proceeds.
 func confirm(_ question: String, _ isSure: Bool) throws {
     guard !isSure, isatty(0) == 1 else { return }
     // Standard output may go to a file.
-    FileHandle.standardError.write(Data("\(question) [y/N] ".utf8))
+    note(lines: "\(question) [y/N] ", terminator: "")
     guard let answer = readLine(), ["y", "yes"].contains(answer.lowercased()) else {
         note("nothing was done")
         throw ExitCode(ExitStatus.failed)
@@ -84,9 +81,4 @@ func confirm(_ question: String, _ isSure: Bool) throws {
 
 func noteSilent(_ hosts: [String]) {
     if !hosts.isEmpty { note("no answer from \(hosts.joined(separator: ", ")): what comes in there is missing") }
-}
-
-/// Writes without a buffer. Returns false if that fails, as when the reader of a pipe has ended.
-func writeOut(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) -> Bool {
-    (try? FileHandle(fileDescriptor: descriptor).write(contentsOf: bytes)) != nil
 }

@@ -5,6 +5,7 @@ import Fields
 import Foundation
 import NIOCore
 import Topology
+import Wire
 
 /// `selvage watch`.
 struct WatchCommand: ReportingCommand {
@@ -42,8 +43,7 @@ struct WatchCommand: ReportingCommand {
         let data = fields["data"] ?? "{}"
         switch fields["event"] {
         case "compacted":
-            FileHandle.standardError.write(
-                Data("changes after revision \(revision ?? 0) are not known any more: read everything again\n".utf8))
+            note("changes after revision \(revision ?? 0) are not known any more: read everything again")
             throw ExitCode(ExitStatus.conflict)
         case "unauthorized":
             throw Complaint(
@@ -58,7 +58,7 @@ struct WatchCommand: ReportingCommand {
             let change = "\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")"
             // Scripts read the short line.
             let details = output.format == .wide ? [object["time"]?.text, object["caller"]?.text] : []
-            say(([change] + details.compactMap(\.self)).joined(separator: "  "))
+            say(([change] + details.compactMap(\.self)).joined(separator: "  ").escapingControlCharacters)
         default: break
         }
     }
