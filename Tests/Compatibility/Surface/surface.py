@@ -30,6 +30,7 @@ import time
 here = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(here.parents[1] / "System/Cluster"))
 from cluster import Cluster, UnixConnection, wait_for  # noqa: E402
+from logs import keep_logs, lab_directory  # noqa: E402
 
 VERSIONS = [line.split()[0] for line in (here / "../../../RELEASES").read_text().splitlines() if line[:1].isdigit()]
 # How long a lab is watched for fields that appear with time. `check` stops as soon as it has seen all of the list.
@@ -540,6 +541,7 @@ class Lab:
         if self.machine:
             self.machine.kill()
             self.machine.wait()
+        keep_logs(lab_directory(self.name))
         self.run("lab", "down")
 
     def socket(self, host):

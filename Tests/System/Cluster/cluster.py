@@ -7,6 +7,8 @@ import socket
 import subprocess
 import time
 
+from logs import keep_logs
+
 # Signals that end a node for a fault of its own.
 CRASHES = {signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV, signal.SIGSYS}
 
@@ -101,6 +103,7 @@ class Cluster:
         # All end first, so that a crash of one leaves none behind.
         for process in self.processes.values():
             process.kill()
+        keep_logs(self.directory)
         for name in list(self.processes):
             self.kill(name)
 

@@ -43,7 +43,7 @@ def isolate():
     """Runs the script again in a network namespace: the nodes of a fixture keep their ports, and reach nobody."""
     if "SELVAGE_ISOLATED" not in os.environ:
         os.environ["SELVAGE_ISOLATED"] = "1"
-        os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--net", sys.executable, *sys.argv])
+        os.execvp("unshare", ["unshare", *["--user", "--map-root-user"] * (os.getuid() != 0), "--net", sys.executable, *sys.argv])
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 

@@ -1,5 +1,6 @@
 """Servers as operators have them: systemd as process 1, Selvage installed by make, default paths. Each is a container on an overlay
 of this machine's files, on a switch of the script's own network."""
+import atexit
 import os
 import re
 import subprocess
@@ -63,6 +64,12 @@ class Server:
              f"--bind={work}/clone:/opt/clone", f"--bind-ro={binary}:/opt/clone/.build/release/selvage", *options, "--", "--unit=basic.target"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_NSPAWN_LOCK": "0"})
         wait_for(lambda: self.init and self.run("systemctl is-active basic.target"), 60, "the boot")
+        atexit.register(self.keep_journal, address)
+
+    def keep_journal(self, address):
+        if hasattr(sys, "last_value") and "SELVAGE_TEST_LOGS" in os.environ and self.init:
+            with open(f"{os.environ['SELVAGE_TEST_LOGS']}/{address}.log", "a") as log:
+                log.write(self.run("journalctl -q -u selvage"))
 
     @property
     def init(self):

@@ -15,6 +15,9 @@ from pathlib import Path
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "Cluster"))
+from logs import keep_logs, lab_directory
+
 BINARY = os.path.abspath(sys.argv[1])
 SHOP = Path(__file__).with_name("shop.yaml").read_text()
 EMPTY = "{ tenants: {}, lab: { hosts: 1 } }"
@@ -57,6 +60,7 @@ class Stage(contextlib.ExitStack):
     def up(self, manifest):
         (self.work / "lab.yaml").write_text(manifest)
         self.callback(self.ask, "lab", "down")
+        self.callback(keep_logs, lab_directory(self.name))
         return self.ask("lab", "up", self.work / "lab.yaml")
 
     def ask(self, *arguments, text=""):

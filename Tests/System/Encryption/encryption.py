@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import scenes
 from rig import Guest, LocalHost, Shell
@@ -24,7 +25,10 @@ def play(name, listener, hosts):
         getattr(scenes, name)(listener, *hosts)
     except BaseException:
         for host in hosts:
-            print(f"-- {host.name}", *host.log().splitlines()[-15:], sep="\n", flush=True)
+            log = host.log()
+            print(f"-- {host.name}", *log.splitlines()[-15:], sep="\n", flush=True)
+            if kept := os.environ.get("SELVAGE_TEST_LOGS"):
+                Path(kept, f"{name}-{host.name}.log").write_text(log)
         raise
     for host in hosts:
         host.wipe()

@@ -8,6 +8,7 @@ PASSED=0 FAILED=0
 declare -A NODE
 . ../Lab/eventually.sh
 . ../Lab/verdicts.sh
+trap 'keep_logs nodes "$WORK"/*.log; rm -rf "$WORK"' EXIT
 
 # pass NAME | fail NAME: count a result.
 pass() { PASSED=$((PASSED + 1)); echo "ok      $*"; }
@@ -69,7 +70,7 @@ same_topology() {
 # need TOOL...: a tool that is not there must not look like a quiet network.
 need() {
     local tool
-    for tool; do command -v "$tool" >/dev/null || { echo "$tool is missing: .ci/setup test installs it"; exit 1; }; done
+    for tool; do command -v "$tool" >/dev/null || { echo "$tool is missing: .ci/setup test-system installs it"; exit 1; }; done
 }
 need ip ping arping tracepath traceroute iperf3 ovs-dpctl
 
@@ -90,7 +91,6 @@ stop() {
 finish() {
     for host in "${!NODE[@]}"; do stop "$host"; done
     if crashes "$WORK"/*.log; then fail "a node crashed"; fi
-    rm -rf "$WORK"
     echo "$PASSED passed, $FAILED failed"
     [ "$FAILED" = 0 ]
 }

@@ -2,7 +2,7 @@
 # The other end of a tunnel's liveness is not ours: BIRD on a VXLAN device of the kernel speaks BFD with a node.
 #   bfd.sh BINARY
 lab=test-bfd; . "$(dirname "$0")/lib.sh"
-command -v bird >/dev/null || fail "bird is missing: .ci/setup test installs it"
+command -v bird >/dev/null || fail "bird is missing: .ci/setup test-system installs it"
 cat >"$work/net.yaml" <<'YAML'
 tunnel: vxlan
 tenants: { acme: { bridges: { web: { subnet: 10.0.1.0/24, ports: [one, two] } } } }

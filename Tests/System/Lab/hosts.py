@@ -2,6 +2,7 @@
 
 The program starts again in namespaces of its own, so that all it makes ends with it. Needs root. DATAPATH names the engine.
 """
+import atexit
 import contextlib
 import ctypes
 import json
@@ -16,6 +17,9 @@ import sys
 import tempfile
 import time
 
+sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../Cluster"))
+from logs import keep_logs
+
 if os.getpid() != 1:
     # unshare ignores SIGTERM while it waits, so it has to end with the caller.
     wrapper = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -27,6 +31,7 @@ BINARY = os.path.abspath(sys.argv[1])
 ENGINE = os.environ.get("DATAPATH", "userspace")
 IPV4, ARP, IPV6, ALL = 0x0800, 0x0806, 0x86DD, 3
 work = tempfile.TemporaryDirectory()
+atexit.register(keep_logs, work.name)
 nodes = {}
 libc = ctypes.CDLL(None, use_errno=True)
 home = os.open("/proc/self/ns/net", os.O_RDONLY)

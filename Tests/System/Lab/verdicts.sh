@@ -32,12 +32,23 @@ crashes() {
         -- "$@" </dev/null | grep .
 }
 
+# keep_logs NAME LOG...: saves logs for the test runner, which keeps them if the test fails.
+keep_logs() {
+    local target=${SELVAGE_TEST_LOGS:-}/$1 log
+    [ -d "${SELVAGE_TEST_LOGS:-}" ] || return 0
+    for log in "${@:2}"; do
+        if [ -r "$log" ]; then mkdir -p "$target" && cat "$log" >>"$target/${log##*/}"; fi
+    done
+}
+
 # end_lab LAB COMMAND...: ends a lab by this command for Selvage, and fails if one of its nodes had crashed. It may be
 # another user's.
 end_lab() {
     local lab=$1 status=0
+    local logs=({/run/selvage-labs,"${XDG_RUNTIME_DIR:-/nonexistent}"/selvage-labs,/tmp/selvage-labs-*}/"$lab"/*.log)
     shift
-    if crashes {/run/selvage-labs,"${XDG_RUNTIME_DIR:-/run}"/selvage-labs,/tmp/selvage-labs-*}/"$lab"/*.log; then
+    keep_logs "$lab" "${logs[@]}"
+    if crashes "${logs[@]}"; then
         echo "FAILED: a node crashed"
         status=1
     fi

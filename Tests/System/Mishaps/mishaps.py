@@ -31,7 +31,7 @@ def live(options, seed):
         broken = run.live(options.engine)
         print("\n".join([f"{'FAILED' if broken else 'ok':8}{run.story[0]}", *run.story[1:], *broken[:MOST_SHOWN]]))
         if broken:
-            print(f"logs: {run.keep_evidence()}; again: make mishaps MISHAPS='{shlex.join(sys.argv[2:])}'")
+            print(f"logs: {run.keep_evidence()}; again: {shlex.join([sys.executable, *sys.argv])}")
         return not broken
     finally:
         run.stop()

@@ -163,7 +163,7 @@ class Run:
 
     def keep_evidence(self):
         """Copies the nodes' logs and all that the observers saw, and returns where to."""
-        place = tempfile.mkdtemp(prefix=f"selvage-mishaps-{self.seed}-", dir="/var/tmp")
+        place = tempfile.mkdtemp(prefix=f"selvage-mishaps-{self.seed}-", dir=os.environ.get("SELVAGE_TEST_LOGS", "/var/tmp"))
         for path in self.logs() + glob.glob(f"{self.lab.directory}/manifest.yaml"):
             shutil.copy(path, place)
         with open(f"{place}/seen.txt", "w") as seen:

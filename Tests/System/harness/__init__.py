@@ -1,0 +1,1 @@
+"""The pytest plugins, fixtures and helpers that all tests share."""
