@@ -299,7 +299,7 @@ if let fuzzer {
                 "Netlink", "Neutron", "Node", "Reachability", "Simulation", "Store", "TLS", "TestSupport", "Topology",
                 "Wire", nioCore, nioEmbedded,
             ],
-            path: "Tests/Fuzz", exclude: ["Corpus"],
+            path: "Tests/Fuzz", exclude: ["Corpus", "test_fuzz.py"],
             swiftSettings: [.swiftLanguageMode(.v5), .enableExperimentalFeature("Lifetimes")],
             linkerSettings: [.unsafeFlags([fuzzer, "-lstdc++"])]))
     package.targets.removeAll { $0.type == .test || $0.name == "selvage-bench" || $0.name == "selvage-sim" }

@@ -9,10 +9,44 @@ on:
 permissions:
   contents: read
 
+env:
+  SELVAGE_WARNINGS: errors
+  PYTEST_ADDOPTS: --fail-on-skip
+
 jobs:
-  test:
+  build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 40
+    container: swift:6.3.1-bookworm
+    steps:
+      - run: apt-get update -q && apt-get install -qy make git
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: .build
+          key: build-6.3.1-${{ hashFiles('Package.swift') }}
+      - run: make tests
+      # An archive keeps the files' modes.
+      - run: tar -chf binaries.tar .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest
+      - uses: actions/upload-artifact@v4
+        with:
+          name: binaries
+          path: binaries.tar
+          retention-days: 3
+
+  test:
+    name: ${{ matrix.name }}
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: quick, target: test }
+          - { name: labs, target: test-system, only: examples }
+          - { name: kernel, target: test-system, only: kernel }
+          - { name: system, target: test-system, only: not examples and not kernel }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     container:
       image: swift:6.3.1-bookworm
       # The tests make namespaces, control groups and containers. Overlays don't stack, so those need a volume.
@@ -23,11 +57,39 @@ jobs:
         with:
           # Some tests read released versions from the history.
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$PWD" && .ci/run
+      - uses: actions/download-artifact@v4
+        with:
+          name: binaries
+      - uses: actions/cache@v4
+        with:
+          path: .build/pypi
+          key: pypi-${{ matrix.name }}-${{ hashFiles('.ci/lint-scripts', 'Tests/System/Console/run') }}
+      - run: git config --global --add safe.directory "$PWD" && tar -xf binaries.tar && rm binaries.tar
+      - run: make BUILT=1 ${{ matrix.target }} ONLY='${{ matrix.only }}'
+      - name: Upload JUnit reports, and the logs of failed tests
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ matrix.name }}
+          path: .build/test-results
+          include-hidden-files: true
+
+  fuzzer:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    container: swift:6.3.1-bookworm
+    steps:
+      - run: apt-get update -q && apt-get install -qy make git
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: .build-fuzz
+          key: fuzzer-6.3.1-${{ hashFiles('Package.swift') }}
+      - run: make fuzzer
 
   packages:
     if: github.ref_type == 'tag'
-    needs: test
+    needs: [test, fuzzer]
     strategy:
       fail-fast: false
       matrix:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Encrypted tunnels, watched at the switch.   encryption.py BINARY [SCENE...]
+"""Encrypted tunnels, watched at the switch.   encryption.py BINARY [SCENE...], or --list
 
 Each scene has hosts in namespaces of its own. Under Tests/System/Guests/boot all scenes share the guests, one with each engine.
 """
@@ -15,6 +15,7 @@ from wire import Listener
 
 # `sites` takes the guests' second cables away, so it comes last.
 COMMON = ["switching", "obstacles", "keys", "restarts", "members", "forgeries", "ipv6", "sites"]
+IN_NAMESPACES = [*COMMON, "missing"]
 WITH_THREE_HOSTS = ("missing", "sites")
 
 
@@ -63,12 +64,14 @@ def apart(binary, name):
 
 
 def main(binary, *names):
+    if binary == "--list":
+        return print(*IN_NAMESPACES)
     if "GUESTS" in os.environ:
         return in_guests(names or ["kernel", *COMMON])
     if "SELVAGE_ISOLATED" in os.environ:
         return in_namespaces(binary, *names)
     with ThreadPoolExecutor(3) as pool:
-        results = list(pool.map(lambda name: apart(binary, name), names or [*COMMON, "missing"]))
+        results = list(pool.map(lambda name: apart(binary, name), names or IN_NAMESPACES))
     print(f"{sum(results)} of {len(results)} scenes passed")
     return not all(results)
 

@@ -1,0 +1,48 @@
+"""Simulated clusters with faults. A failure prints the command that replays its seed."""
+
+import os
+
+from harness.processes import run
+from harness.settings import SEED, SIMULATOR, by_depth
+from pytest import mark
+
+pytestmark = [mark.sim, mark.alone]
+SEEDS = int(os.environ.get("SEEDS", by_depth(500, 20_000)))
+FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
+SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
+ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
+MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
+
+
+def simulate(model, *options):
+    run(SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
+
+
+@mark.quick
+@mark.parametrize("model", SHORT_RUNS)
+def test_first_seeds(model):
+    simulate(model, "--from", SEED, "--seeds", SHORT_RUNS[model])
+
+
+@mark.parametrize("model", ALL_RUNS)
+def test_further_seeds(model):
+    simulate(model, "--from", SEED + SHORT_RUNS[model], "--seeds", max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
+
+
+@mark.parametrize("model", MUTANT_RUNS)
+def test_planted_bugs_are_found(model):
+    simulate(model, "--mutants", "--seeds", MUTANT_RUNS[model], *by_depth([], ["--search"]))
+
+
+@mark.parametrize("seed", [17984500700885, 17984500701612])
+def test_partly_tracked_handshake(seed):
+    """Only an outdated flow, or a table that no longer tracks, sees a part of the handshake."""
+    simulate("tracking", "--from", seed, "--seeds", 1)
+
+
+def test_flows_of_64_hosts():
+    simulate("flows", "--from", SEED, "--hosts", 64, "--seeds", 2)
+
+
+def test_cost_of_100_hosts():
+    simulate("scale", "--hosts", 100)

@@ -1,0 +1,45 @@
+"""Real nodes without a lab. The first lines of each script say what it checks."""
+
+import os
+
+from harness.scripts import case, scripts
+from harness.settings import SEED, by_depth
+from pytest import mark
+
+pytestmark = [mark.cluster, mark.heavy]
+
+
+@scripts(
+    case("Cluster/life.py", marks=[mark.exclusive("port-17500"), mark.needs("curl", "openssl", "python:prometheus_client")]),
+    case("Cluster/clients.py", marks=[mark.quick, mark.exclusive("port-17700"), mark.needs("curl", "openssl")]),
+    case("Cluster/kill.py", "--writes", os.environ.get("WRITES", "2000"), "--seed", SEED, marks=[mark.exclusive("port-17700")]),
+)
+def test_on_loopback(script):
+    script.run()
+
+
+@mark.needs("namespaces")
+@scripts(
+    case("Cluster/blocking.py"),
+    case("Cluster/clocks.py"),
+    case("Cluster/commands.py"),
+    case("Cluster/credentials.py"),
+    case("Cluster/doctor.py"),
+    case("Cluster/exits.py", **by_depth({}, {"ROUNDS": 100})),
+    case("Cluster/outside.py"),
+    case("Cluster/published.py"),
+    case("Cluster/disks.py"),
+    case("Cluster/renumber.py", *by_depth([], ["full"])),
+    case("Cluster/small.py"),
+    case("Cluster/tenants.py"),
+    case("Cluster/upgrade.py", name="restart"),
+    case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long]),
+)
+def test_in_namespaces(script):
+    script.run()
+
+
+@mark.needs("root", "systemd-nspawn")
+@scripts(case("Cluster/manual.py"), case("Cluster/service.sh"))
+def test_under_systemd(script):
+    script.run()

@@ -1,0 +1,12 @@
+"""The web console in Chromium. `Console/run console BINARY SCENE` runs a single scene."""
+
+from harness.processes import run
+from harness.settings import BINARY, SEED, SYSTEM
+from pytest import mark
+
+
+@mark.console
+@mark.alone
+@mark.needs("namespaces", "chromium")
+def test_all_scenes():
+    run(SYSTEM / "Console/run", "console", BINARY, SELVAGE_SEED=SEED)

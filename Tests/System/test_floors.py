@@ -1,0 +1,13 @@
+"""Performance budgets that don't depend on the computer's load: instructions per packet, and a node's memory."""
+
+from harness.scripts import case, scripts
+from harness.settings import SIMULATOR
+from pytest import mark
+
+
+@mark.floors
+@mark.alone
+@mark.needs("valgrind", "objcopy")
+@scripts(case("Floors/floors.py", SIMULATOR))
+def test_budgets(script):
+    script.run()

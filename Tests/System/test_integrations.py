@@ -1,0 +1,37 @@
+"""The Debian package in containers, alone and with real container runtimes, libvirt and OpenStack."""
+
+from harness.processes import run
+from harness.scripts import Script, case, released_binary, scripts
+from harness.settings import BINARY, RELEASES, ROOT
+from pytest import mark
+
+# The scripts share the Debian installations in .build/roots, which they create on first use.
+pytestmark = [mark.alone, mark.needs("root", "systemd-nspawn", "mmdebstrap")]
+PROGRAMS = ["podman", "cri", "docker", "compose", "libvirt", "lxd", "openstack", "instances", "terraform", "together", "firstday"]
+
+
+@mark.package
+@scripts(case("Integrations/package.py"), case("Integrations/cloud_calls.py"))
+def test_package(script):
+    script.run()
+
+
+@mark.integrations
+@mark.long
+def test_lintian(work):
+    run(ROOT / "Packaging/deb", BINARY, work)
+    run("lintian", "--allow-root", *work.glob("*.deb"))
+
+
+@mark.integrations
+@mark.long
+@scripts(*(case(f"Integrations/{name}.py") for name in PROGRAMS))
+def test_with(script):
+    script.run()
+
+
+@mark.integrations
+@mark.long
+@mark.parametrize("version", RELEASES)
+def test_package_upgrade(version):
+    Script("Integrations/together.py").run(released_binary(version))

@@ -1,0 +1,79 @@
+"""The kernel's openvswitch datapath. Each case boots User-Mode Linux, which has one slow CPU and so gets wider bounds."""
+
+from harness.processes import run
+from harness.scripts import case, scripts
+from harness.settings import BINARY, SEED, SYSTEM, UNIT_TESTS, by_depth
+from pytest import mark
+
+pytestmark = [mark.kernel, mark.heavy, mark.needs("root", "linux.uml"), mark.timeout(900, func_only=True)]
+UML = [SYSTEM / "Kernel/uml", "-t", 720]
+# With the first seed, a host runs health checks for a long time without a leader.
+MISHAP_SEEDS = [717174269, *range(SEED, SEED + 5)]
+
+
+@scripts(
+    case("Kernel/labs.sh"),
+    case("Kernel/expired.sh"),
+    case("Kernel/offloads.sh", "userspace", name="offloads-userspace"),
+    case("Kernel/others.sh"),
+    case("Kernel/restart.sh"),
+    case("Kernel/firewall.sh", marks=[mark.long]),
+    case("Kernel/groups.sh", marks=[mark.long]),
+    case("Kernel/nat.sh", marks=[mark.long]),
+    case("Kernel/offloads.sh", "kernel", name="offloads-kernel", marks=[mark.long]),
+    case("Kernel/two-hosts.sh", "gre", name="two-hosts-gre", marks=[mark.long]),
+    case("Kernel/two-hosts.sh", "vxlan", name="two-hosts-vxlan", marks=[mark.long]),
+)
+def test_datapath(script):
+    script.run(prefix=UML, binary=False, SELVAGE=BINARY)
+
+
+def test_conformance():
+    run(*UML, UNIT_TESTS, "--testing-library", "swift-testing", "--filter", "ConformanceTests", SELVAGE_ENGINE="kernel")
+
+
+@scripts(case("Encryption/encryption.py", "unable"))
+def test_without_xfrm(script):
+    script.run(prefix=UML)
+
+
+@scripts(
+    case("Lab/boundary.sh", **by_depth({"STEPS": 11, "CASES": "no"}, {"STEPS": 33})),
+    case("Lab/connections.sh"),
+    case("Lab/frames.sh"),
+    case("Lab/migrate.sh", MOST=100),
+    case("Lab/sight.sh", "traffic"),
+    case("Lab/tracking.sh", ZONES="no", TABLE="own"),
+)
+def test_lab(script):
+    script.run(prefix=UML, DATAPATH="kernel")
+
+
+@mark.long
+@scripts(
+    case("Lab/asymmetric.sh", MOST=5),
+    case("Lab/balance.sh", LEAST=200),
+    case("Lab/evpn.sh", MOST=400, SLOW=1000),
+    case("Lab/gateways.sh", BFD=250, HOLD=9, STILL=1000, QUICK=3000, SLOW=4000, EVERY=20, CONNECTIONS=4),
+    case("Lab/mirrors.sh", OFFERED=6, LIMIT=2),
+    case("Lab/multicast.sh"),
+    case("Lab/nexthops.sh"),
+    case("Lab/promises.sh", RATE=8, PROMISED=4),
+    case("Lab/qos.sh", EGRESS=6, INGRESS=4, OFFERED=12, FREE=8, CHANGED=9),
+    case("Lab/records.sh", LEAST=2400),
+    case("Lab/segments.sh", MOST=250),
+    case("Lab/services.sh", MOST=100),
+    case("Lab/vteps.sh", MOST=250),
+    case("Lab/wander.sh", MOST=200),
+    # These run the routers of a whole underlay, whose BFD sessions time out if the guest stalls.
+    case("Lab/fabric.sh", EVERY=50, CONNECTIONS=1, MOST=2500, AGAIN=6000, SHORT=1, marks=[mark.alone]),
+    case("Lab/underlay.sh", EVERY=50, CONNECTIONS=1, MOST=2500, marks=[mark.alone]),
+)
+def test_slow_lab(script):
+    script.run(prefix=UML, DATAPATH="kernel")
+
+
+@mark.long
+@scripts(*(case("Mishaps/mishaps.py", seed, name=str(seed)) for seed in MISHAP_SEEDS))
+def test_fault_injection(script):
+    script.run("--engine=kernel", "--slowness=3", "--ways=no", "--encrypt=no", "--most-hosts=3", prefix=UML)

@@ -1,0 +1,23 @@
+"""Labs whose hosts, links, clocks and disks fail on a seeded schedule. MISHAPS="SEED..." chooses other seeds."""
+
+import os
+
+from harness.scripts import case, scripts
+from harness.settings import SEED
+from pytest import mark
+
+CI_SEEDS = os.environ.get("MISHAPS", "2 5 17").split()
+# With the first seed, a node does SNAT after it started without a leader. In 24 consecutive seeds, each kind of fault
+# occurs alone.
+LONG_SEEDS = [17984381640005, *range(SEED, SEED + 24)]
+
+
+@mark.mishaps
+@mark.heavy
+@mark.needs("namespaces")
+@scripts(
+    *(case("Mishaps/mishaps.py", seed, name=seed) for seed in CI_SEEDS),
+    *(case("Mishaps/mishaps.py", seed, name=str(seed), marks=[mark.long]) for seed in LONG_SEEDS),
+)
+def test_fault_injection(script):
+    script.run()

@@ -1,0 +1,42 @@
+"""The Swift unit tests. SELVAGE_FILTER selects some, as `swift test --filter` does."""
+
+import os
+import re
+from pathlib import Path
+
+from harness.processes import run
+from harness.scripts import case, scripts
+from harness.settings import RESULTS, UNIT_TESTS, by_depth
+from harness.skips import USER_NAMESPACE, missing
+from pytest import mark
+
+pytestmark = mark.alone
+FILTER = os.environ.get("SELVAGE_FILTER")
+FILTER_OPTIONS = ["--filter", FILTER] if FILTER else []
+DEPTH = by_depth({}, {"SELVAGE_FRAME_SCENES": 5000, "SELVAGE_TOPOLOGIES": 1000, "SELVAGE_REQUESTS": 100_000})
+SKIP = re.compile(r'^\S+ +((?:Test|Suite) .* skipped(?:\.|: ".*"))$', re.MULTILINE)
+
+
+@mark.unit
+@mark.quick
+def test_all_targets(skipped_part):
+    # The datapath and gateway tests create network namespaces, which takes root in a user namespace at least.
+    as_root = ["unshare", *USER_NAMESPACE] if USER_NAMESPACE and not missing("namespaces") else []
+    output = run(*as_root, UNIT_TESTS, "--testing-library", "swift-testing", "--xunit-output", RESULTS / "swift.xml",
+                 *FILTER_OPTIONS, **DEPTH)
+    assert re.search(r"Test run with [1-9]\d* tests? .*passed", output), "no test has run"
+    for line in SKIP.findall(output):
+        skipped_part(line, covered_by="make kernel" if "openvswitch" in line else None)
+
+
+@mark.unit
+@mark.long
+def test_debug_build():
+    run("swift", "test", *FILTER_OPTIONS)
+
+
+@mark.races
+@mark.long
+@scripts(case(Path(__file__).parent / "Races/run.sh", ".build-races", FILTER or r"^(Store|FlowState|Node)Tests\."))
+def test_under_thread_sanitizer(script):
+    script.run(binary=False)
