@@ -11,6 +11,7 @@ import time
 from checks import check, finish
 from cluster import Cluster, UnixConnection, wait_for
 from hosts import isolate
+from timing import bound
 
 
 def manifest(tenant):
@@ -51,7 +52,7 @@ with tempfile.TemporaryDirectory(prefix="selvage-busy-") as work:
         check(f"all are applied in {time.monotonic() - began:.0f} s", not any(one.returncode for one in applies))
         for way, times in delays.items():
             p99 = sorted(times)[len(times) * 99 // 100]
-            check(f"/healthz by {way}: p99 {p99:.0f} ms, at most {max(times):.0f} ms, of {len(times)}", p99 < 100 and max(times) < 1000)
+            check(f"/healthz by {way}: p99 {p99:.0f} ms, at most {max(times):.0f} ms, of {len(times)}", p99 < bound(100, 1000) and max(times) < bound(1000, 5000))
     finally:
         for watcher in watchers:
             watcher.kill()

@@ -17,6 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from checks import check, finish, refused
 from cluster import Cluster, Refused, UnixConnection, wait_for
+from timing import bound
 
 
 def put(c, node, name, timeout=15):
@@ -136,9 +137,9 @@ def failing(c):
     survivor = next(n for n in ("n1", "n2", "n3") if n != leader)
     c.kill(leader)
     began = time.monotonic()
-    wait_for(lambda: put(c, survivor, "after") in (200, 201), 10, "a write after the leader's end")
+    wait_for(lambda: put(c, survivor, "after") in (200, 201), 30, "a write after the leader's end")
     took = time.monotonic() - began
-    check(f"the leader is killed: writes go on after {took:.2f} s", took < 2)
+    check(f"the leader is killed: writes go on after {took:.2f} s", took < bound(2, 30))
     other = next(n for n in ("n1", "n2", "n3") if n not in (leader, survivor))
     wait_for(lambda: next(n for n in c.status(survivor)["nodes"] if n["name"] == leader)["status"] == "down", 10, "the leader is seen down")
     refused("removing a voter that is needed is refused", "could not commit anything", 1,

@@ -70,8 +70,8 @@ sed -e 's/ports: \[c, d\]/ports: { c: { enabled: false }, d: {} }/' -e 's/t\/web
 "$selvage" lab apply "$work/off.yaml" --lab $lab >"$work/out" 2>&1 || fail "disabling a port was refused"
 "$selvage" lab check --lab $lab >"$work/out" 2>&1 || fail "a disabled port still carries"
 
-pkill -INT -f 'ping -i 0.1 -W 1 10.0.1.12'
-eventually 3 grep -q 'packet loss' "$work/ping"
+"$selvage" lab exec --lab $lab t/web/a -- pkill -INT -f '^ping -i 0.1 -W 1 10.0.1.12'
+eventually 30 grep -q 'packet loss' "$work/ping"
 grep 'packet loss' "$work/ping"
-grep -q ' 0% packet loss' "$work/ping" || { cp "$work/ping" "$work/out"; fail_timed "the running ping lost packets"; }
+[ "$(awk '/packet loss/ { print $1 - $4 }' "$work/ping")" -le "$(bound 0 2)" ] || { cp "$work/ping" "$work/out"; fail "the running ping lost packets"; }
 echo "all changes took effect, and the running ping lost nothing"

@@ -73,7 +73,7 @@ grep -E 'requests in|Requests/sec' "$work/out"
 read -r -a got <<<"$(counts)"
 sum=$((got[0] + got[1] + got[2]))
 echo "connections ${got[*]}"
-[ $sum -gt "${LEAST:-1000}" ] || fail "$sum connections"
+[ $sum -gt "$(bound "${LEAST:-1000}" 200)" ] || fail "$sum connections"
 # Connections that are under way when wrk ends aren't counted, and all of them may wait for the slowest member.
 for place in 0 1 2; do
     weight=$((place == 1 ? 2 : 1))

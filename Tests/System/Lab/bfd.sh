@@ -30,8 +30,8 @@ becomes up
 at h1 timeout 60 tcpdump -Z root -lnvi eth0 udp port 4789 >"$work/last" 2>/dev/null &
 says "$work/last" 'State Up' || fail "tcpdump sees no BFD"
 kill "$(pgrep -f "node --data /run/selvage-labs/$lab/h2.data")" || fail "h2 can't be stopped"
-said() { cp "$work/last" "$work/out"; [ "$(grep -c 'State AdminDown' "$work/last")" -ge 3 ]; }
-eventually 5 said || fail_timed "h2 says less than three times that it stops"
+said() { cp "$work/last" "$work/out"; [ "$(grep -c 'State AdminDown' "$work/last")" -ge "$(bound 3 1)" ]; }
+eventually 20 said || fail "h2 says too seldom that it stops"
 becomes unknown
 quietly "$selvage" lab start h2 --lab $lab || fail "lab start"
 becomes up
@@ -51,5 +51,6 @@ began=$(now); at h2 pkill -KILL -x bird
 for _ in $(seq 100); do is down && break; done
 took=$(($(now) - began))
 # With the time that it takes to end it and to ask.
-is down && [ $took -lt 1500 ] || fail_timed "the end of BIRD was noticed after $took ms"
+becomes down
+! strict_timing || [ $took -lt 1500 ] || fail "the end of BIRD was noticed after $took ms"
 echo "BIRD and a node agreed that a tunnel works; the end of BIRD was known after at most $took ms"

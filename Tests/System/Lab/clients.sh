@@ -109,8 +109,7 @@ case $example in
         ;;
     security-groups)
         say nmap finds what is let in and nothing else
-        at acme/inside/guest nmap -n -Pn -sS -p 1-1000 --min-rate 1000 --max-retries 2 10.0.1.11 | tee "$dump"; grep -qE '(998|999|1000) filtered' "$dump"
-        grep -q '998 filtered' "$dump" || fail_timed "nmap got no answer from an open port"
+        at acme/inside/guest nmap -n -Pn -sS -p 1-1000 --min-rate 1000 --min-rtt-timeout 2s --max-retries 2 10.0.1.11 | tee "$dump"; grep -q '998 filtered' "$dump"
         for scan in -sA -sF -sX; do
             say nmap $scan; at acme/inside/guest nmap -n -Pn $scan -p 20-60 --max-retries 1 10.0.2.21 | tee "$dump"; grep -q 'filtered' "$dump"; absent -E '/tcp +(open|closed|unfiltered) ' "$dump"
         done

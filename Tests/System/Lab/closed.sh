@@ -50,11 +50,11 @@ close() {
         fail "$1 can't drop packets"
     closed=$(now)
 }
-# alarm HOST PATTERN: its status says this, within ten seconds of the last `close`.
+# alarm HOST PATTERN: its status says this; with strict timing, within ten seconds of the last `close`.
 alarm() {
-    eventually 15 prints "$2" "$selvage" status --lab "$lab" --host "$1" || fail "$1 doesn't say: $2"
+    eventually 60 prints "$2" "$selvage" status --lab "$lab" --host "$1" || fail "$1 doesn't say: $2"
     echo "$1 after $(($(now) - closed)) ms: $(grep -m 1 -- "$2" "$work/out")"
-    [ $(($(now) - closed)) -le 10000 ] || fail_timed "the alarm of $1 is late"
+    ! strict_timing || [ $(($(now) - closed)) -le 10000 ] || fail "the alarm of $1 is late"
 }
 calm() { lacks problem "$selvage" status --lab "$lab"; }
 reopen() {
@@ -68,7 +68,7 @@ connects 5 || fail "no connection works"
 calm || fail "a healthy cluster has problems"
 close h2 'udp dport 7420'
 connects 5 || fail "connections fail without UDP to h2"
-connects 0.9 || fail_timed "connections are slow without UDP to h2"
+connects "$(bound 0.9 5)" || fail "connections are slow without UDP to h2"
 alarm h2 'no datagrams come from h1.*open UDP 7420 on this host'
 alarm h1 'h2 gets no datagrams.*open UDP 7420 on h2'
 "$selvage" cluster status --lab "$lab" >"$work/out" 2>&1 && fail "cluster status ends with 0"
@@ -84,7 +84,7 @@ fi
 for host in h1 h2; do close $host 'udp dport 7420'; done
 connects 5 || fail "connections fail without UDP"
 alarm h1 'no datagrams come from h2'
-connects 0.9 || fail_timed "connections are slow without UDP"
+connects "$(bound 0.9 5)" || fail "connections are slow without UDP"
 reopen h1 h2
 
 close h2 'udp dport 4789 meta length gt 1400'
@@ -93,7 +93,7 @@ reopen h2
 
 for host in h1 h2; do close $host 'tcp dport 7420'; done
 eventually 20 prints "can't reach" "$selvage" status --lab "$lab" --host h1 || fail "h1 doesn't miss TCP"
-connects 0.9 || fail_timed "connections are slow without TCP"
+connects "$(bound 0.9 5)" || fail "connections are slow without TCP"
 lacks 'tunnel\|datagrams' "$selvage" status --lab "$lab" --host h1 || fail "h1 blames UDP"
 for host in h2 h1; do
     quietly "$selvage" lab kill $host --lab "$lab" || fail "$host can't be killed"

@@ -90,7 +90,7 @@ def connect(address, port=0, timeout=3):
     end.connect((address, 2049))
     return end
 
-def replaced(address):
+def replaced(address, most_silent):
     """Datagrams from one socket and a connection, while somebody replaces the servers: both go on or end, and never hang."""
     source, server, silent = socket.socket(type=socket.SOCK_DGRAM), None, 0
     stream, resets = connect(address), 0
@@ -103,7 +103,7 @@ def replaced(address):
             server = name
         except TimeoutError:
             silent += 1
-            assert silent < 4, f"datagrams are lost; {server} answered last"
+            assert silent < int(most_silent), f"datagrams are lost; {server} answered last"
         try:
             stream.sendall(b"x")
             assert stream.recv(100), "closed"
@@ -198,7 +198,7 @@ at acme/clients/client stun 203.0.113.99 >"$work/stun" 2>&1 & stun=$!
 
 # Servers are replaced one after another.
 mkfifo "$work/go"
-talk clients/client replaced 10.0.9.9 <"$work/go" >"$work/replaced" 2>&1 & client=$!
+talk clients/client replaced 10.0.9.9 "$(bound 4 16)" <"$work/go" >"$work/replaced" 2>&1 & client=$!
 exec 9>"$work/go"
 says "$work/replaced" ready || { cp "$work/replaced" "$work/out"; fail "no client"; }
 member 10.0.1.13 --add
@@ -210,7 +210,7 @@ member 10.0.1.11 --add
 member 10.0.1.13 --state down
 served_by one
 echo >&9; exec 9>&-
-wait $client || { cp "$work/replaced" "$work/out"; fail_timed "a client hung while servers were replaced"; }
+wait $client || { cp "$work/replaced" "$work/out"; fail "a client hung while servers were replaced"; }
 grep -q '^resets [12]$' "$work/replaced" || { cp "$work/replaced" "$work/out"; fail "a connection to a removed server went on"; }
 
 # A client that only listens hears of it, too.

@@ -75,8 +75,7 @@ own=$(address acme/office/laptop); echo "laptop $own"; grep BOUND6 "$work/says"
 grep -q "BOUND6 $own dns fd00:2::53 search office.example. ntp fd00:2::7b life 120" "$work/says" || fail "that is not what was to be told"
 at acme/office/laptop ping -c 2 -i 0.2 -W 2 fd00:2::21 >"$work/out" || fail "the address does not reach another network"
 ends laptop
-"$selvage" state --lab $lab "$own" >"$work/out"
-[ "$(grep -c "acme/office *$own *acme/office/laptop *1[0-9][0-9] s" "$work/out")" = 3 ] || fail_timed "not all hosts know the lease"
+eventually "$(bound 0 15)" counted 3 "acme/office *$own *acme/office/laptop *1[0-9][0-9] s" "$selvage" state --lab $lab "$own" || fail "not all hosts know the lease"
 # After a reboot it says what it has, and keeps it, also when the node of its host is another by then.
 quietly "$selvage" lab kill h2 --lab $lab && quietly "$selvage" lab start h2 --lab $lab || fail "the node does not start again"
 at acme/office/laptop ip -6 addr flush dev eth0 scope global

@@ -4,7 +4,7 @@
 # host of two carries at a time; the other takes over.
 #   evpn.sh BINARY        MOST=100 SLOW=450 (lost pings of 10 ms in a row, to a station and to a network)
 lab=test-evpn; . "$(dirname "$0")/lib.sh"
-most=${MOST:-100} slow=${SLOW:-450}
+most=$(bound "${MOST:-100}" 800) slow=$(bound "${SLOW:-450}" 1500)
 # Host h4 has nothing of the cluster's: its world is the switch of others.
 cat >"$work/net.yaml" <<'YAML'
 tunnel: gre
@@ -144,7 +144,7 @@ gaps() {
         last=$(sed -n 's/.*icmp_seq=\([0-9]*\).*/\1/p' "$work/ping.$n" | tail -1)
         gap=$(longest "$work/ping.$n" "$last")
         line="$line $gap"
-        [ "$gap" -le "${!n}" ] || fail_timed "$what: ping $n lost $gap in a row, ${!n} at most"
+        [ "$gap" -le "${!n}" ] || fail "$what: ping $n lost $gap in a row, ${!n} at most"
     done
     echo "$what:$line pings of 10 ms lost in a row, to a station and to a network"
 }

@@ -16,11 +16,9 @@ grep -q "src 192.0.2.3" "$work/out" || fail "what begins at a host has another a
 for host in h1 h2 h3; do at $host ip address show dev lo | grep -q "192.0.2.${host#h}/32" || fail "$host has not its address"; done
 . "$here/pairs.sh"
 stretch "as it is"
-read -r one two < <(share)
-echo "h1 sent $one and $two bytes in a second by its two cards"
 # What nodes tell each other and BFD are some thousand bytes a second.
 least=$((connections * 50000 / EVERY))
-[ "$one" -gt $least ] && [ "$two" -gt $least ] || fail_timed "flows are not shared among both"
+eventually "$(bound 0 1)" both_carry $least || fail "flows are not shared among both"
 
 quietly at h1 ip link set eth1 down
 ways 1 h1

@@ -55,6 +55,7 @@ at acme/web/one sh -c "kill -9 \$(cat $work/one.process) \$(cat $work/one.vrrp 2
 says "$work/two.log" "Entering MASTER STATE" 5 || fail "the second does not take the address"
 # shellcheck disable=SC2086
 wait $pings
+for who in web/near other/far; do resumes "acme/$who" 10.0.1.100 || fail "$who does not reach the address again"; done
 at acme/web/near ip neigh show 10.0.1.100 | grep -o 'lladdr [0-9a-f:]*' >"$work/after"
 cmp -s "$work/before" "$work/after" && fail "the address is where it was"
 for who in near far; do
@@ -62,7 +63,7 @@ for who in near far; do
     gap=$(longest "$work/ping.$who" "$sent")
     echo "$who: $gap of $sent pings of 10 ms lost in a row"
     # Three advertisements of 0.2 s, and a bit by priority (RFC 5798 section 6.1), are the protocol's own.
-    [ "$gap" -le "${MOST:-120}" ] || fail_timed "$who was cut off for too long"
+    ! strict_timing || [ "$gap" -le "${MOST:-120}" ] || fail "$who was cut off for too long"
 done
 "$selvage" trace acme/other/far 'icmp to 10.0.1.100' --lab $lab | tail -4 | head -2
 # Back with a higher priority.

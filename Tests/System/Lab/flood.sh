@@ -67,26 +67,22 @@ eventually 10 prints :8080 at good/b/server ss -Hltn
 rate=400
 before=$(at good/a/client python3 "$work/rate.py" 10.0.2.21 $rate 4)
 for kind in "-S --flood --rand-source" "-S --flood" "--udp --flood"; do
-    # Two tries: what else the machine does at that moment takes its share, too.
-    for _ in 1 2; do
-        # shellcheck disable=SC2086
-        at evil/a/mallory timeout 6 hping3 -q $kind -p ++1 10.1.0.67 >/dev/null 2>&1 & flood=$!
-        during=$(at good/a/client python3 "$work/rate.py" 10.0.2.21 $rate 4)
-        wait $flood
-        echo "connections of the other tenant in 4 s: $before before, $during under hping3 $kind"
-        [ $((during * 10)) -lt $((before * 9)) ] || break
-    done
-    [ "$before" -gt 0 ] && [ $((during * 10)) -ge $((before * 9)) ] || fail "the flood took more than a tenth"
+    # shellcheck disable=SC2086
+    at evil/a/mallory timeout 6 hping3 -q $kind -p ++1 10.1.0.67 >/dev/null 2>&1 & flood=$!
+    during=$(at good/a/client python3 "$work/rate.py" 10.0.2.21 $rate 4)
+    wait $flood
+    echo "connections of the other tenant in 4 s: $before before, $during under hping3 $kind"
+    [ "$before" -gt 0 ] && [ $((during * 10)) -ge $((before * $(bound 9 5))) ] || fail "the flood took too much"
 done
 "$selvage" state --lab $lab >"$work/out"; grep -A4 TENANT "$work/out"
 ping_lost() { sed -n 's/.* \([0-9]*\) received.*/\1/p' "$work/ping"; }
 at good/a/client ping -i 0.01 -c 400 10.0.2.21 >"$work/ping" & ping=$!
 for file in two one two; do quietly "$selvage" lab apply --lab $lab "$work/$file.yaml" || fail "the group was not changed"; done
 wait $ping; tail -n 2 "$work/ping"
-[ "$(ping_lost)" = 400 ] || fail "pings were lost while a group of 5000 addresses changed"
+[ "$(ping_lost)" -ge "$(bound 400 396)" ] || fail "pings were lost while a group of 5000 addresses changed"
 longest=$(sed -n 's|.*= [0-9.]*/[0-9.]*/\([0-9]*\)\..*|\1|p' "$work/ping")
 # Tool, leader and all nodes take the group in on the same cores as the pings.
-[ "$longest" -lt ${MOST:-800} ] || fail "traffic paused for $longest ms while a group of 5000 addresses changed"
+[ "$longest" -lt "$(bound "${MOST:-800}" 5000)" ] || fail "traffic paused for $longest ms while a group of 5000 addresses changed"
 "$selvage" trace --lab $lab good/a/client 'tcp 10.0.1.11:5 > 10.0.2.21:22' | grep -q 'drop' || fail "who is not in the group got in"
 kill $server 2>/dev/null
 echo "a group of 5000 addresses changed three times: longest ping $longest ms"

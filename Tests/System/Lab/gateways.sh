@@ -1,12 +1,12 @@
 #!/bin/bash
 # Two hosts with uplinks to two providers (FRRouting, GoBGP): to them it is one router, and connections through it live on while
 # a provider, an uplink, a node, a host's way to the others or a daemon is gone, and when it is there again.
-#   gateways.sh BINARY    in the environment: CONNECTIONS (12 each way), DAEMON (bird: of the uplinks), BFD (75) and HOLD (3) of uplinks;
+#   gateways.sh BINARY    in the environment: CONNECTIONS (12 each way), DAEMON (bird: of the uplinks), BFD (75 or 300) and HOLD (3) of uplinks;
 #                         milliseconds: STILL QUICK SLOW
 lab=test-gateways; . "$(dirname "$0")/lib.sh"
 connections=${CONNECTIONS:-12}
 sed -e '/^  expect:/,$d' "$here/../../../cluster-examples/multihomed.yaml" >"$work/net.yaml"
-sed -i "s/^\( *\)interface: isp.$/&\n\1daemon: ${DAEMON:-bird}/; s/\[75, 3\]/[${BFD:-75}, 3]/; s/hold: 3,/hold: ${HOLD:-3},/" "$work/net.yaml"
+sed -i "s/^\( *\)interface: isp.$/&\n\1daemon: ${DAEMON:-bird}/; s/\[75, 3\]/[${BFD:-$(bound 75 300)}, 3]/; s/hold: 3,/hold: ${HOLD:-3},/" "$work/net.yaml"
 # One more machine, on the host without uplinks, asks from there.
 status() { "$selvage" bgp status -o wide --lab $lab "$@"; }
 # sessions COUNT [SECONDS]: waits (30 s) until so many are established.
@@ -21,7 +21,7 @@ isp1_serves() {
 began=$(now)
 up
 upped=$(now)
-sessions 4 10 || fail_timed "sessions are not up within 10 s of lab up"
+sessions 4 "$(bound 10 60)" || fail "sessions are not up in time after lab up"
 echo "sessions up $(($(now) - upped)) ms after lab up, which took $((upped - began)) ms"
 
 # One router: one system in the path, and equal ways to all of its uplinks.
@@ -69,7 +69,7 @@ from_link() { for isp in isp1 isp2; do at $isp cat /proc/net/dev; done | awk -v 
 for who in www1 www2; do
     first=$(from_link 0)
     at acme/web/$who python3 "$work/ask.py" >"$work/out" 2>&1 || fail "$who does not reach the server"
-    grep -q '^sent again 0$' "$work/out" || fail_timed "return traffic by the other host is lost at first"
+    [ "$(sed -n 's/^sent again //p' "$work/out")" -le "$(bound 0 10)" ] || fail "return traffic by the other host is lost at first"
     # Each connection takes five packets or more.
     [ $(($(from_link 0) - first)) -ge 50 ] || fail "nothing of $who left by the first host: $(($(from_link 0) - first)) packets"
 done
@@ -85,7 +85,9 @@ for way in snat vip; do says "$work/$way" connected || { cp "$work/$way" "$work/
 # somewhat more, then after twice that: what a connection sees lasts for up to two gaps and a pause.
 count=0
 measured() { [ "$(grep -c stretch "$work/$1")" -ge $count ]; }
-stretch() {
+# A silence that lasts counts again in the next measurement, so one within the bounds shows that all traffic has resumed.
+stretch() { eventually "$(bound 0 10)" flowing "$@" || { status >"$work/out"; fail "$1: that is too long"; }; }
+flowing() {
     local way alive dead worst gap line=""
     count=$((count + 1))
     echo >&4; echo >&5
@@ -95,7 +97,7 @@ stretch() {
         line="$line $way $gap ms (TCP $worst)"
         { [ "${dead:-1}" = 0 ] && [ "$alive" = "$connections" ]; } || { status >"$work/out"; fail "$1: $way lost ${dead:-all} connections"; }
         [ "$gap" -le "$2" ] && [ "$worst" -le $((2 * $2 + 500)) ] ||
-            { status >"$work/out"; fail_timed "$1: $way was silent for $gap ms, $2 at most, its connections for $worst ms"; }
+            { echo "$1: $way was silent for $gap ms, $2 at most, its connections for $worst ms"; return 1; }
     done
     echo "$1:$line"
 }
@@ -111,7 +113,7 @@ silence isp1 "$files/isp1/" link0 link1 exchange || fail "isp1 hears all the sam
 sleep 4
 stretch "a provider is silent" $quick
 sessions 2 || fail "sessions with the silent provider are still there"
-status | grep '100.64.1.1 ' | grep -q 'BFD' || { status >"$work/out"; fail_timed "the reason is not told"; }
+! strict_timing || status | grep '100.64.1.1 ' | grep -q 'BFD' || { status >"$work/out"; fail "the reason is not told"; }
 heard isp1 "$files/isp1/" link0 link1 exchange || fail "isp1 hears nothing more"
 sessions 4 || fail "the provider is not heard again"
 sleep 3
@@ -145,8 +147,8 @@ status --host h1 | grep -q 'daemon ended 1 times' || { status >"$work/out"; fail
 quietly "$selvage" lab partition h1 h2,h3 --lab $lab || fail partition
 sleep 5
 stretch "a host with uplinks is cut off from the others" $slow
-prints 'last resort behind h2' status --host h1 || fail_timed "the host that is cut off has not stepped back"
-for isp in isp1 isp2; do lacks 'via 100.64.1' at $isp ip route show 203.0.113.0/24 || fail "$isp sends to the host that is cut off"; done
+eventually "$(bound 0 20)" prints 'last resort behind h2' status --host h1 || fail "the host that is cut off has not stepped back"
+for isp in isp1 isp2; do eventually "$(bound 0 20)" lacks 'via 100.64.1' at $isp ip route show 203.0.113.0/24 || fail "$isp sends to the host that is cut off"; done
 quietly "$selvage" lab heal --lab $lab || fail heal
 eventually 30 lacks 'why:' status --host h1 || fail "it does not announce again"
 sleep 3
@@ -176,7 +178,7 @@ print(sorted((p["address"], p["state"], p.get("sinceMilliseconds")) for h in jso
 before=$(since)
 quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail "apply"
 sleep 1
-status >"$work/out"; [ "$(since)" = "$before" ] || fail_timed "sessions do not live on"
+status >"$work/out"; [ "$(since)" = "$before" ] || fail "sessions do not live on"
 grep -q 'does not answer\|problem:' "$work/out" && fail "a daemon can't be told any more"
 exec 4>&- 5>&-
 
@@ -188,5 +190,5 @@ sleep 0.5
 began=$(now)
 quietly "$selvage" status --lab $lab --host h1; took=$(($(now) - began))
 for pid in $pids; do kill -CONT "$pid"; done
-[ $took -le "$slow" ] || fail_timed "a node answers nobody for $took ms, since a routing daemon does not answer"
+[ $took -le "$(bound "$slow" 4000)" ] || fail "a node answers nobody for $took ms, since a routing daemon does not answer"
 echo passed

@@ -166,7 +166,7 @@ died=$(date +%s.%N)
 at shop/web/www3 sh -c "kill -9 ${servers[3]}"
 becomes www 10.0.1.13:8081 ' down +connection refused'
 wait $load; cp "$work/load" "$work/out"
-awk -v died="$died" '/^failed/ { bad++; gap = $2 - died } /^requests/ { print $2 " requests, " bad + 0 " failed, the last " gap " s after the death"; exit !(gap <= 1.6) }' "$work/load" || fail_timed "it was not out in time"
+awk -v died="$died" -v most="$(bound 1.6 10)" '/^failed/ { bad++; gap = $2 - died } /^requests/ { print $2 " requests, " bad + 0 " failed, the last " gap " s after the death"; exit !(gap <= most) }' "$work/load" || fail "it was not out in time"
 # Nobody new comes to it.
 at shop/internet/client wrk -t 1 -c 16 -d 2 -H 'Connection: close' http://203.0.113.10/ >"$work/out" 2>&1 || fail wrk
 grep -E 'Socket errors|requests in' "$work/out"
@@ -179,17 +179,18 @@ grep -q www3 "$work/out" || fail "it got nothing when it was back"
 # When one dies under wrk, that costs the connections that were with it: five of fifteen, and none of the others' ten. (How many
 # wrk counts says less: the kernel closes what a killed server served before it closes where it listens, and wrk comes again.)
 kept() { for number in 1 2; do at shop/web/www$number ss -Htn state established 'sport = :8081' | awk '$4 ~ /203\.0\.113\.99/ { print $3, $4 }'; done | sort; }
-at shop/internet/client wrk -t 1 -c 15 -d 6 http://203.0.113.10/ >"$work/load" 2>&1 &
+at shop/internet/client wrk -t 1 -c 15 -d "$(bound 6 10)" --timeout "$(bound 2 5)" http://203.0.113.10/ >"$work/load" 2>&1 &
 load=$!
 sleep 2
-kept >"$work/before"; [ "$(wc -l <"$work/before")" -ge 10 ] || { cp "$work/before" "$work/out"; fail_timed "wrk has too few connections"; }
+connected() { kept >"$work/before"; [ "$(wc -l <"$work/before")" -ge 10 ]; }
+eventually "$(bound 0 2)" connected || { cp "$work/before" "$work/out"; fail "wrk has too few connections"; }
 at shop/web/www3 sh -c "kill -9 ${servers[3]}"
 becomes www 10.0.1.13:8081 ' down +connection refused'
 kept >"$work/after"
-comm -23 "$work/before" "$work/after" >"$work/out"; [ ! -s "$work/out" ] || fail_timed "it cost others their connections"
+comm -23 "$work/before" "$work/after" >"$work/out"; [ ! -s "$work/out" ] || fail "it cost others their connections"
 wait $load || { cp "$work/load" "$work/out"; fail wrk; }
 grep -E 'Socket errors|requests in' "$work/load"; cp "$work/load" "$work/out"
-grep -q 'Socket errors' "$work/load" && { grep -qE 'timeout 0' "$work/load" || fail_timed "connections hang"; }
+grep -q 'Socket errors' "$work/load" && { grep -qE 'timeout 0' "$work/load" || fail "connections hang"; }
 serve 3
 becomes www 10.0.1.13:8081 ' up +answered with status 204'
 

@@ -18,7 +18,7 @@ end() {
 }
 trap end EXIT
 
-# fail WORDS: ends the test for good; the last output goes with it. See also fail_timed.
+# fail WORDS: ends the test; the last output goes with it.
 fail() { echo "FAILED: $*"; tail -n 20 "$work/out" 2>/dev/null; exit 1; }
 
 # at PLACE COMMAND...: in a machine or on a host.
@@ -103,6 +103,9 @@ second_cable() {
     [ "${5:-}" = off ] || at "$1" sh -c 'ip link set eth1 master br0 && ip link set eth1 up' || fail "the second cable"
     at "$2" ip link set tap1 up || fail "the second cable"
 }
+
+# resumes PLACE ADDRESS: a ping gets a reply within about ten seconds.
+resumes() { eventually 1 quietly at "$1" ping -n -c 1 -W 1 "$2"; }
 
 # answered FILE COUNT: at least so many pings were answered.
 answered() { [ "$(grep -c 'bytes from' "$1")" -ge "$2" ]; }

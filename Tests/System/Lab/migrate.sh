@@ -39,6 +39,7 @@ gap() {
     quietly "$@" || { kill $ping 2>/dev/null; fail "$*"; }
     wait $ping
     lost=$(longest "$work/ping" 2500)
+    resumes acme/db/peer 10.0.1.11 || fail "no reply after $*"
 }
 
 # Moves there and back, while it talks and sends as fast as it may.
@@ -61,7 +62,7 @@ if [ -n "$sent" ]; then
 fi
 sorted=($(printf '%s\n' "${gaps[@]}" | sort -n)); median=${sorted[$((moves / 2))]} worst=${sorted[$((moves - 1))]}
 echo "gaps ${gaps[*]} median $median worst $worst"
-[ "$worst" -le "$most" ] || fail_timed "$worst pings of a millisecond were lost at once"
+! strict_timing || [ "$worst" -le "$most" ] || fail "$worst pings of a millisecond were lost at once"
 
 # The old host dies at that moment: its node, and with it what it forwards by.
 flee() {
@@ -72,6 +73,6 @@ flee() {
 if [ $((moves % 2)) = 1 ]; then from=h2 away="h1 --interface $tap0"; else from=h1 away="h2 --interface tap1"; fi
 gap flee
 echo "gap $lost when the old host dies"
-[ "$lost" -le "$dying" ] || fail_timed "$lost pings of a millisecond were lost at once when the old host died"
+! strict_timing || [ "$lost" -le "$dying" ] || fail "$lost pings of a millisecond were lost at once when the old host died"
 wait $talk || { cp "$work/talk" "$work/out"; fail "the connection did not go on"; }
 cat "$work/talk"

@@ -82,12 +82,12 @@ before=$(received)
 at acme/office/desk iperf3 -u -b ${OFFERED:-40}M -t 5 -c 10.0.1.12 --forceflush >"$work/out" 2>&1 || fail iperf3
 after=$(received)
 # What the sender could not send on a slow machine is not what copies cost: what was lost of what it sent would be.
-grep receiver "$work/out" | sed 's/.*(\([0-9.]*\)%).*/\1/' | awk '{ found = 1; exit !($1 < 5) } END { if (!found) exit 1 }' ||
-    fail_timed "what is copied from suffers: $(cat "$work/out")"
+grep receiver "$work/out" | sed 's/.*(\([0-9.]*\)%).*/\1/' | awk -v most="$(bound 5 40)" '{ found = 1; exit !($1 < most) } END { if (!found) exit 1 }' ||
+    fail "what is copied from suffers: $(cat "$work/out")"
 rate=$(((after - before) * 8 / 5000))
-most=$((${LIMIT:-8} * 1250 + 1700))
+most=$((${LIMIT:-8} * $(bound 1250 1750) + 1700))
 echo "copies: $rate kbit/s of ${OFFERED:-40} Mbit/s, limit ${LIMIT:-8}, with the burst of 1 MiB at most $most"
-[ $rate -gt $((${LIMIT:-8} * 875)) ] && [ $rate -lt $most ] || fail_timed "copies are $rate kbit/s"
+[ $rate -gt $((${LIMIT:-8} * $(bound 875 250))) ] && [ $rate -lt $most ] || fail "copies are $rate kbit/s"
 # A target that is gone costs nothing: nothing is copied while its host does not answer, and what is copied from goes on.
 copied='copied to acme/security/far'
 trace() { "$selvage" trace --lab $lab acme/office/desk 'icmp to 10.0.1.12'; }

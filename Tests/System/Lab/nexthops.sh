@@ -72,13 +72,13 @@ pings t/a/vm 172.31.1.1 || fail "a gateway outside the port's networks isn't rea
 pings t/a/vm 10.0.2.40 || fail "a neighbor isn't reached"
 at t/b/isp ip link set eth0 address 0e:00:00:00:77:01
 at t/b/dead ip addr flush dev eth0
-at t/a/vm ping -c 1 -i 0.5 -w 30 172.31.1.1 >"$work/replaced" 2>&1 & replaced=$!
+at t/a/vm ping -c 1 -i 0.5 -w "$(bound 30 60)" 172.31.1.1 >"$work/replaced" 2>&1 & replaced=$!
 at t/a/vm ping -i 0.5 -w 60 10.0.2.40 >"$work/dead" 2>&1 &
 
 # An address is pinged in vain, as DHCP servers do. Then a machine on another host takes it.
 prints Unreachable at t/a/vm ping -c 1 -w 10 10.0.2.51 || fail "an unused address isn't unreachable"
-quietly at t/b/late sh -c 'ip addr add 10.0.2.51/24 dev eth0; ip neigh flush dev eth0; ping -c 1 -i 0.1 -w 1 -I 10.0.2.51 10.0.1.11' ||
-    fail_timed "a machine that came late is cut off"
+quietly at t/b/late sh -c 'ip addr add 10.0.2.51/24 dev eth0; ip neigh flush dev eth0; ping -c 1 -i 0.1 -w '"$(bound 1 5)"' -I 10.0.2.51 10.0.1.11' ||
+    fail "a machine that came late is cut off"
 
 # Machines may send 1458 bytes, and VXLAN takes 1450.
 at h2 sh -c 'ip link add vx mtu 1450 type vxlan id 100 dstport 4789 local 192.0.2.2 remote 192.0.2.1
@@ -102,7 +102,7 @@ for hop in left right; do quietly talk t/b/$hop $hop 10.0.1.11 || fail "answers 
 kill "${loads[@]}"
 for hop in left right; do prints 'TcpOutRsts  *0 ' at t/b/$hop nstat -saz TcpOutRsts || fail "under load, answers stray to the $hop next hop"; done
 
-wait $replaced || { cp "$work/replaced" "$work/out"; fail_timed "a replaced gateway isn't found within 30 s"; }
+wait $replaced || { cp "$work/replaced" "$work/out"; fail "a replaced gateway isn't found in time"; }
 says "$work/dead" Unreachable || fail "a dead neighbor isn't given up"
 quietly at t/b/late sh -c 'ip addr add 10.0.2.40/24 dev eth0; arping -U -c 1 -I eth0 10.0.2.40'
 # Only the sender's host marked it as unreachable, and that host asks again after 3 s.

@@ -67,7 +67,7 @@ says "$work/one" opened && says "$work/two" opened 10
 cat "$work/one" "$work/two" >"$work/out"
 for side in one two; do
     read -r _ opened _ failed < <(grep opened "$work/$side")
-    [ "${opened:-0}" -gt 300 ] && [ "$failed" -le 3 ] || fail_timed "$side was not busy, or not served, while the hosts were apart"
+    [ "${opened:-0}" -gt "$(bound 300 100)" ] && [ "$failed" -le 3 ] || fail "$side was not busy, or not served, while the hosts were apart"
 done
 quietly "$selvage" state diff h1 h2 --lab $lab && fail "the hosts know the same while they are apart"
 quietly "$selvage" lab heal --lab $lab || fail "heal"
@@ -78,7 +78,7 @@ until quietly "$selvage" state diff h1 h2 --lab $lab && quietly "$selvage" state
     sleep 0.05
 done
 took=$(($(now) - healed))
-[ $took -lt 3000 ] || fail_timed "it took $took ms until all knew the same"
+! strict_timing || [ $took -lt 3000 ] || fail "it took $took ms until all knew the same"
 "$selvage" state list --json --lab $lab 2>/dev/null | python3 -c '
 import json, sys
 # What a translated connection looks like outside is that of one connection alone.

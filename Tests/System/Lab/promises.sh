@@ -57,7 +57,7 @@ both() {
     echo "$1: of $((promised * 9 / 10)) Mbit/s $of arrive, $lost lost, pings take $median ms; its neighbor's $neighbor"
 }
 both "with a promise"
-awk "BEGIN { exit !($lost < 0.02 && $median < 60) }" || fail "what was promised is not kept"
+awk "BEGIN { exit !($lost < $(bound 0.02 0.15) && $median < $(bound 60 150)) }" || fail "what was promised is not kept"
 kept=$median
 at $voice ping -c 1 -W 5 10.0.1.14 >/dev/null; "$selvage" flows --lab $lab >"$work/out" 2>&1
 grep -q 'queue=2' "$work/out" || fail "flows do not tell their queue"
@@ -66,7 +66,7 @@ grep -q 'queue=2' "$work/out" || fail "flows do not tell their queue"
 udp $bulk 5202 $((2 * rate)) 10 "$work/bulk"
 read -r alone _ <<<"$(got "$work/bulk")"
 echo "alone the neighbor's $alone Mbit/s of $rate"
-awk "BEGIN { exit !($alone > 0.9 * $rate && $alone < 1.05 * $rate + 1) }" || fail "what is not used nobody gets, or more is sent than the host's rate"
+awk "BEGIN { exit !($alone > $(bound 0.9 0.7) * $rate && $alone < $(bound 1.05 1.3) * $rate + 1) }" || fail "what is not used nobody gets, or more is sent than the host's rate"
 at h1 tc -s class show dev eth0 | grep -q 'htb 5e1f:2' || { at h1 tc class show dev eth0 >"$work/out" 2>&1; fail "no queue"; }
 
 # More than there is can't be promised, and one that is promised nothing has to share.
@@ -79,14 +79,14 @@ grep -q 'calm: .*guarantee: 1M' "$work/less.yaml" || { cp "$work/now.yaml" "$wor
 quietly "$selvage" apply "$work/less.yaml" --wait --lab $lab || fail apply
 both "without one"
 # It waits behind its neighbor.
-awk "BEGIN { exit !($median > 20 && $median > 5 * $kept) }" || fail "it does not wait without a promise: nothing was measured"
+awk "BEGIN { exit !($median > 20 && $median > $(bound 5 2) * $kept) }" || fail "it does not wait without a promise: nothing was measured"
 
 # What hosts ask each other has a queue of its own, so that tunnels are not taken for dead while a neighbor sends twice what there is;
 # a guest under User-Mode Linux stands still for longer than that at times.
 at h1 tc -s class show dev eth0 >"$work/out" 2>&1
 grep -A1 'htb 5e1f:fffe ' "$work/out" | grep -q 'Sent [1-9]' || fail "probes do not go first"
 grep -A1 'htb 5e1f:fffd ' "$work/out" | grep -q 'Sent [1-9].*dropped 0,' || fail "nodes' connections wait among the neighbor's packets"
-[ -n "${DATAPATH:-}" ] || ! grep -q 'does not answer through its tunnel' /run/selvage-labs/$lab/h1.log || fail "a tunnel was taken for dead"
+! strict_timing || [ -n "${DATAPATH:-}" ] || ! grep -q 'does not answer through its tunnel' /run/selvage-labs/$lab/h1.log || fail "a tunnel was taken for dead"
 
 # queues PATTERN: waits (10 s) until the interface's root is so.
 queues() { eventually 10 prints "$1" at h1 tc qdisc show dev eth0; }

@@ -46,13 +46,13 @@ if "sum_received" in end: print(int(end["sum_received"]["bits_per_second"]))
 else: print(int(end["sum"]["bits_per_second"] * (1 - end["sum"]["lost_packets"] / max(1, end["sum"]["packets"]))))
 PY
 }
-# holds WHAT FOUND ASKED HEADERS: what arrives is within 5 % of what was asked, less what headers take of it.
+# holds WHAT FOUND ASKED HEADERS: what arrives is close to what was asked, less what headers take of it.
 holds() {
-    /usr/bin/python3 - "$@" <<'PY' || fail "$1: $2 of $3 bits a second"
+    /usr/bin/python3 - "$@" "$(bound 0.95 0.5)" "$(bound 1.05 1.2)" <<'PY' || fail "$1: $2 of $3 bits a second"
 import sys
 found, asked, share = int(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4])
 print(f"{sys.argv[1]}: {found / 1e6:.2f} Mbit/s of {asked / 1e6:.0f}, with headers {found / share / asked * 100:.1f} %")
-sys.exit(0 if abs(found / share - asked) <= 0.05 * asked else 1)
+sys.exit(0 if float(sys.argv[5]) <= found / share / asked <= float(sys.argv[6]) else 1)
 PY
 }
 # TCP finds the rate by what is lost, and it takes a while until the burst is used up. Headers of packets that are cut to size later
@@ -66,12 +66,12 @@ for place in 10.0.1.12 10.0.1.13; do holds "sends by UDP to $place" "$(rate $slo
 holds "gets by UDP on its host" "$(rate $near 10.0.1.11 $udp)" "${ingress}000000" "$share"
 holds "gets by UDP from another" "$(rate $far 10.0.1.11 $udp)" "${ingress}000000" "$share"
 wait $tcp || exit 1
-got=$(rate $near 10.0.1.13 -u -l 1200 -b "${free}M"); [ "$got" -gt $((free * 900000)) ] || fail "others are limited: $got"
+got=$(rate $near 10.0.1.13 -u -l 1200 -b "${free}M"); [ "$got" -gt $((free * $(bound 900000 600000))) ] || fail "others are limited: $got"
 # Others' traffic is nobody's limit, and a limit that changes holds at once.
 "$selvage" export --lab $lab | sed '/ slow:/s/egress: \["'"$egress"'M"\]/egress: ["'"$changed"'M"]/; / slow:/s/ingress: \["'"$ingress"'M"\], ingressBurst: \["128k"\], //' >"$work/new.yaml"
 quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail apply
 holds "sends by UDP after a change" "$(rate $slow 10.0.1.13 $udp)" "${changed}000000" "$share"
-got=$(rate $near 10.0.1.11 -u -l 1200 -b "${free}M"); [ "$got" -gt $((free * 900000)) ] || fail "it still gets $got only"
+got=$(rate $near 10.0.1.11 -u -l 1200 -b "${free}M"); [ "$got" -gt $((free * $(bound 900000 600000))) ] || fail "it still gets $got only"
 
 # The mark, where it arrives and between the hosts; what it gets is not marked.
 at $far sh -c 'timeout 20 tcpdump -l -U --immediate-mode -n -v -c 3 -i eth0 "src 10.0.1.11 and udp port 9"' >"$work/marked" 2>&1 &

@@ -119,7 +119,7 @@ read -r packets_after bytes_after < <(sent)
 # What iperf3 says hello with is no part of the stream. A queue that overflows loses some: only where the machine is slow.
 echo "of 3000 packets told of: $streamed"
 [ "$streamed" -le 3010 ] || fail "of 3000 packets $streamed were told of"
-[ "$streamed" -ge "${LEAST:-3000}" ] || fail_timed "of 3000 packets $streamed were told of"
+[ "$streamed" -ge "$(bound "${LEAST:-3000}" 2000)" ] || fail "of 3000 packets $streamed were told of"
 [ -n "${LEAST:-}" ] || agrees 'src ip 10.0.1.11 and dst port 5201' $((packets_after - packets)) $((bytes_after - bytes))
 first=$streamed
 "$selvage" export --lab $lab | sed 's/sample: \["1"\]/sample: ["20"]/' >"$work/new.yaml"

@@ -2,7 +2,7 @@
 # Nodes that die with many connections, and that are restarted one after another under load: no connection is lost.
 #   restarts.sh BINARY       CONNECTIONS (100000) and SERVES (milliseconds, 1000) in the environment
 lab=test-restarts; . "$(dirname "$0")/lib.sh"
-connections=${CONNECTIONS:-100000} serves=${SERVES:-1000}
+connections=${CONNECTIONS:-100000} serves=$(bound "${SERVES:-1000}" 10000)
 cat >"$work/net.yaml" <<'YAML'
 tunnel: gre
 tenants:

@@ -3,7 +3,7 @@
 # node or a host's underlay may go while stations here and there go on talking.
 #   segments.sh BINARY        MOST=80 (lost pings of 10 ms in a row)
 lab=test-segments; . "$(dirname "$0")/lib.sh"
-most=${MOST:-80}
+most=$(bound "${MOST:-80}" 600)
 cp "$here/../../../cluster-examples/office.yaml" "$work/net.yaml"
 up
 carry() {
@@ -33,7 +33,7 @@ stretch() {
         [ "$gap" -gt "$worst" ] && worst=$gap
     done
     echo "$words: $worst pings of 10 ms lost in a row"
-    [ "$worst" -le "$most" ] || fail_timed "$words: too many"
+    [ "$worst" -le "$most" ] || fail "$words: too many"
 }
 # goes_on [N...]: all, or these, are answered now.
 goes_on() {

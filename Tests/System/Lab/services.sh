@@ -64,7 +64,7 @@ quietly at acme/fw/inside nft "add table bridge fw; add chain bridge fw pass { t
     add rule bridge fw pass vlan id 10 tcp dport 23 counter drop" || quietly at acme/fw/inside sh -e -c 'tc qdisc add dev eth1 ingress
     tc filter add dev eth1 parent ffff: protocol all u32 match ip protocol 6 0xff match ip dport 23 0xffff action drop' || fail "no filter"
 connects 23 && fail "the firewall does not filter"
-connects 80 || fail_timed "port 80 is not reached through the firewall"
+eventually "$(bound 0 1)" connects 80 || fail "port 80 is not reached through the firewall"
 # Whole segments pass, with the tag and through tunnels.
 at acme/web/www iperf3 -s -1 --forceflush >"$work/server" 2>&1 &
 says "$work/server" 'listening' || fail iperf3
@@ -78,9 +78,10 @@ ping_while 10.0.1.12 "$work/open" 200 & opened=$!
 says "$work/open" 'icmp_seq=20 ' || fail "open is not reached: $(tail -3 "$work/open")"
 at acme/fw/inside ip link set eth0 down
 wait $opened
+resumes acme/clients/laptop 10.0.1.12 || fail "the firewall is not bypassed"
 gap=$(longest "$work/open" 200)
 echo "past a firewall that went down: $gap pings of 20 ms lost"
-[ "$gap" -lt "${MOST:-25}" ] || fail_timed "$gap pings were lost: $(cat "$work/open")"
+! strict_timing || [ "$gap" -lt "${MOST:-25}" ] || fail "$gap pings were lost: $(cat "$work/open")"
 at acme/clients/laptop ping -c 2 -i 0.2 -W 1 10.0.1.11 >"$work/out" && fail "a firewall that is down is passed"
 "$selvage" trace --lab $lab acme/web/www 'udp to 10.0.2.21:9' >"$work/out"; grep -q 'service down' "$work/out" || fail "trace does not say why"
 "$selvage" status --lab $lab --host h3 >"$work/out" 2>&1; grep 'nothing goes through acme/fw/inside' "$work/out" || fail "status of its host does not tell"
@@ -96,7 +97,8 @@ ping_while 10.0.1.12 "$work/open" 300 & opened=$!
 says "$work/open" 'icmp_seq=20 ' || fail "open is not reached: $(tail -3 "$work/open")"
 at h3 ip link set eth0 down
 wait $opened
+resumes acme/clients/laptop 10.0.1.12 || fail "the firewall is not bypassed"
 gap=$(longest "$work/open" 300)
 echo "past a firewall whose host is gone: $gap pings of 20 ms lost"
-[ "$gap" -lt "${MOST:-75}" ] || fail_timed "$gap pings were lost: $(cat "$work/open")"
+! strict_timing || [ "$gap" -lt "${MOST:-75}" ] || fail "$gap pings were lost: $(cat "$work/open")"
 echo passed

@@ -3,8 +3,9 @@
 # snippet that is none - and that others are left alone; and how soon all nodes know 10,000 routes.
 #   sessions.sh BINARY    in the environment: ROUTES (10000), WITHIN (2000, milliseconds), DAEMON (bird: of the uplinks)
 lab=test-sessions-${DAEMON:-bird}; . "$(dirname "$0")/lib.sh"
-routes=${ROUTES:-10000} within=${WITHIN:-2000}
-sed -e '/^  expect:/,$d' "$here/../../../cluster-examples/multihomed.yaml" >"$work/net.yaml"
+routes=${ROUTES:-10000} within=$(bound "${WITHIN:-2000}" 30000)
+bfd=$(bound 75 500)
+sed -e '/^  expect:/,$d' -e "s/\[75, 3\]/[$bfd, 3]/" "$here/../../../cluster-examples/multihomed.yaml" >"$work/net.yaml"
 sed -i "s/^\( *\)interface: isp.$/&\n\1daemon: ${DAEMON:-bird}/" "$work/net.yaml"
 case ${DAEMON:-bird} in
 bird)
@@ -19,7 +20,7 @@ told() { eventually 30 all_say "$1" || fail "$2"; }
 # others COUNT: so many sessions have been established since they were first.
 others() {
     status --json >"$work/status"
-    python3 - "$work/status" "$work/before" "$1" <<'PY' || { status >"$work/out"; fail_timed "others were not left alone"; }
+    python3 - "$work/status" "$work/before" "$1" <<'PY' || { status >"$work/out"; fail "others were not left alone"; }
 import json, sys
 def sessions(file):
     return {p["address"]: p.get("sinceMilliseconds") for h in json.load(open(file)).values() for u in h for p in u["peers"] if p["state"] == "established"}
@@ -109,7 +110,7 @@ others 3
 
 # A provider without BFD is told that an uplink ends, by a change or with its node. It would send there until the hold time is over, or
 # for as long as a restart may take.
-change '/h1-isp1: {/s/bfd: \["75", "3"\]/bfd: ["false"]/'
+change '/h1-isp1: {/s/bfd: \["'"$bfd"'", "3"\]/bfd: ["false"]/'
 told '^100.64.1.1 *65100 *established *[0-9]* s *[0-9]* *[0-9]* *1 *- ' "the session is not there without BFD"
 sends() { quietly at isp1 ip route show 203.0.113.0/24; grep -q 'via 100.64.1.2 ' "$work/out"; }
 # hears_end WHAT COMMAND...: the provider stops sending to the uplink soon after the command.
@@ -120,11 +121,11 @@ hears_end() {
     while sends && [ $(($(now) - began)) -lt 20000 ]; do :; done
     took=$(($(now) - began))
     echo "$what: the provider sent there for $took ms more"
-    [ $took -le "${ENDS:-3000}" ] || fail_timed "$what: the provider was not told"
+    [ $took -le "$(bound "${ENDS:-3000}" 10000)" ] || fail "$what: the provider was not told"
 }
 hears_end "an uplink is disabled" change '/h1-isp1: {/s/{ address/{ enabled: false, address/'
 good; told '^100.64.1.1 *65100 *established' "the session is not there again"
-change '/h1-isp1: {/s/bfd: \["75", "3"\]/bfd: ["false"]/'
+change '/h1-isp1: {/s/bfd: \["'"$bfd"'", "3"\]/bfd: ["false"]/'
 told '^100.64.1.1 *65100 *established *[0-9]* s *[0-9]* *[0-9]* *1 *- ' "the session is not there without BFD"
 # The kernel's engine forwards without a node.
 if prints 'userspace datapath' "$selvage" status --host h1 --lab $lab; then
@@ -184,7 +185,7 @@ cp "$work/watched" "$work/out"
 read -r word all _ daemons < <(cat "$work/watched")
 [ "$word" = all ] || fail "not all nodes know $routes routes"
 echo "$routes routes: all nodes know them $all ms after the first daemon had all of them (the last $daemons ms after it)"
-[ "$all" -le $((within + daemons)) ] || fail_timed "it took $all ms, $within at most"
+[ "$all" -le $((within + daemons)) ] || fail "it took $all ms, $within at most"
 "$selvage" trace acme/web/www2 'icmp to 20.0.77.1' --lab $lab >"$work/out"; grep -q '20.0.77.0/24 via 100.64' "$work/out" || fail "a route of many is not gone by"
 # They go as they came.
 at isp1 pkill -9 -f "bgpd -f $files" ; at isp2 pkill -9 gobgpd
@@ -200,7 +201,7 @@ eventually 30 prints 'h2, because this host has no leader' status || fail "a hos
 took=$(($(now) - alone))
 echo "without a leader for 4 s: it stepped back after $took ms"
 [ $took -ge 4000 ] || fail "it stopped announcing too early"
-[ $took -le 12000 ] || fail_timed "it stopped announcing too late"
+! strict_timing || [ $took -le 12000 ] || fail "it stopped announcing too late"
 quietly "$selvage" lab heal --lab $lab || fail "lab heal"
 eventually 30 lacks 'why:' status || fail "with a leader it still steps back"
 told '^  announces 203.0.113.0' "with a leader it does not announce again"

@@ -37,7 +37,7 @@ up
 quietly at desk ip route replace 10.5.0.0/24 via 10.6.0.1 || fail "the desk has no route"
 
 reached() { quietly at desk ping -c 1 -W 0.5 "$1"; }
-# steady WORDS ADDRESS...: the desk reaches them soon, and then loses none of 30 pings to each, although it asks for
+# steady WORDS ADDRESS...: the desk reaches them soon, and then loses hardly any of 30 pings to each, although it asks for
 # MACs again.
 steady() {
     local words=$1 address jobs=()
@@ -51,9 +51,9 @@ steady() {
     wait "${jobs[@]}"
     for address; do
         cp "$work/ping.$address" "$work/out"
-        answered "$work/out" 30 || fail_timed "$words: pings to $address are lost"
+        answered "$work/out" "$(bound 30 25)" || fail "$words: pings to $address are lost"
     done
-    echo "$words: nothing lost"
+    echo "$words: traffic is steady"
 }
 logged() { says "/run/selvage-labs/$lab/$1.log" "$2" 10 || fail "$1 doesn't log: $2"; }
 whole() { counted 6 ' up ' "$selvage" tunnels --lab "$lab"; }

@@ -37,7 +37,7 @@ chains=; quietly at h1 nft list table netdev selvage && chains=1
 is_closed() { prints 'policy drop' at h1 nft list chains netdev; }
 
 stop
-reached || fail_timed "flows do not go on while the node is away"
+eventually "$(bound 0 1)" reached || fail "flows do not go on while the node is away"
 [ -z "$chains" ] || is_closed || fail "the machine reaches its host"
 at acme/web/b ping -c 200 -i 0.01 -W 1 10.0.1.11 >"$work/ping" & ping=$!
 says "$work/ping" 'bytes from' || fail "no answers"
@@ -46,8 +46,8 @@ eventually 5 ended selvage-standin || fail "the stand-in goes on beside the node
 wait $ping
 grep -q DUP "$work/ping" && fail "packets come twice"
 echo "$(longest "$work/ping" 200) pings in a row were lost when the node took over"
-[ "$(longest "$work/ping" 200)" -le 50 ] || fail_timed "that is too long"
-reached || fail_timed "pings are lost after the node took over"
+! strict_timing || [ "$(longest "$work/ping" 200)" -le 50 ] || fail "that is too long"
+eventually "$(bound 0 1)" reached || fail "pings are lost after the node took over"
 lacks problem "$selvage" status --lab $lab --host h1 || fail "the node has not taken over"
 
 # All that a version without stand-ins does is to open the node's files.

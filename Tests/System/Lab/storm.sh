@@ -28,6 +28,7 @@ YAML
 cat >"$work/storm.py" <<'PY'
 """Asks for addresses with MACs that nobody has, so many times a second."""
 import random, socket, struct, sys, time
+random.seed(1)
 rate, seconds = int(sys.argv[1]), float(sys.argv[2])
 raw = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
 raw.bind(("eth0", 0))
@@ -84,11 +85,11 @@ cat >"$work/script" <<'SH'
 exit 0
 SH
 chmod +x "$work/script"
-timeout 10 "$selvage" lab exec --lab $lab acme/web/late -- dhclient -4 -1 -d -sf "$work/script" -lf "$work/leases" -pf "$work/pid" eth0 >"$work/late" 2>&1 &
-says "$work/late" "bound to 10\.0\." 5 || fail "who needs an address gets none: $(tail -3 "$work/late")"
+timeout 30 "$selvage" lab exec --lab $lab acme/web/late -- dhclient -4 -1 -d -sf "$work/script" -lf "$work/leases" -pf "$work/pid" eth0 >"$work/late" 2>&1 &
+says "$work/late" "bound to 10\.0\." "$(bound 5 25)" || fail "who needs an address gets none: $(tail -3 "$work/late")"
 wait $storm; cat "$work/sent"
 rate=$(awk '/^sent/ { printf "%d", $2 / $4 }' "$work/sent")
-[ "$rate" -ge 4500 ] || fail "the storm was one of $rate a second only"
+[ "$rate" -ge "$(bound 4500 1000)" ] || fail "the storm was one of $rate a second only"
 # On a slow machine a connection takes a millisecond even without a storm.
-awk -v median="$median" -v quiet="$quiet" -v most="${MOST:-1}" 'BEGIN { exit !(median < most || median < 3 * quiet) }' || fail "others waited $median ms"
+awk -v median="$median" -v quiet="$quiet" -v most="$(bound "${MOST:-1}" 50)" 'BEGIN { exit !(median < most || median < 3 * quiet) }' || fail "others waited $median ms"
 echo passed

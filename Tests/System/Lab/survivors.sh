@@ -134,7 +134,7 @@ stopped_checker() {
     eventually 10 prints ' unknown ' ask tunnels --host "h$own" || fail "the node doesn't stop"
     stopped=$SECONDS
     eventually 3 quietly at "t/a/spare$own" timeout 2 python3 "$work/connect.py" 198.18.53.80 || fail "connections fail"
-    [ $((SECONDS - stopped)) -lt 8 ] || fail_timed "connections went to the stopped host for $((SECONDS - stopped)) s"
+    [ $((SECONDS - stopped)) -lt "$(bound 8 20)" ] || fail "connections went to the stopped host for $((SECONDS - stopped)) s"
     quietly ask lab heal || fail heal
     eventually 15 quietly ask lab start "$checker" || fail "lab start"
     has_majority

@@ -18,7 +18,7 @@ is() {
     [ "${seen% *}" = "$3" ]
 }
 # becomes FROM TO STATE SECONDS: waits for it; leaves in $since when it did.
-becomes() { eventually "$4" is "$1" "$2" "$3" || { quietly "$selvage" tunnels --lab $lab; fail "the tunnel from $1 to $2 is not $3"; }; }
+becomes() { eventually "$(bound "$4" 20)" is "$1" "$2" "$3" || { quietly "$selvage" tunnels --lab $lab; fail "the tunnel from $1 to $2 is not $3"; }; }
 # received WHAT: bytes or packets that came to h2 by its card.
 received() { at h2 ip -j -s link show eth0 | python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["stats64"]["rx"][sys.argv[1]])' "$1"; }
 # carries FROM TO ADDRESS: sends by TCP for a second; leaves in $carried how many Mbit/s came.
@@ -45,7 +45,7 @@ YAML
     for a in h1 h2 h3; do for b in h1 h2 h3; do [ $a = $b ] || becomes $a $b up 5; done; done
     carries acme/web/one acme/web/two 10.0.1.12
     echo "$tunnel: TCP carries $carried Mbit/s"
-    [ "${carried:-0}" -ge "${LEAST:-20}" ] || fail_timed "$tunnel: TCP crawls"
+    [ "${carried:-0}" -ge "$(bound "${LEAST:-20}" 2)" ] || fail "$tunnel: TCP crawls"
     if [ $tunnel = vxlan ]; then
         # As cards do: what crosses the cable are single packets, and the host gets them joined.
         at h2 timeout 20 tcpdump -Z root -ni eth0 -c 1 'tcp and greater 3000' >"$work/joined" 2>&1 & joined=$!
@@ -65,22 +65,22 @@ YAML
         set -- $pair
         becomes "$1" "$2" down 5
         echo "$tunnel: $1 knew of its tunnel to $2 at most $((since - cut)) ms after the cut began, $((since - done)) after it ended"
-        [ $((since - done)) -lt 300 ] || fail_timed "$tunnel: $1 knew it too late"
+        ! strict_timing || [ $((since - done)) -lt 300 ] || fail "$tunnel: $1 knew it too late"
     done
     becomes h1 h3 up 1
-    "$selvage" cluster list --lab $lab | grep -q dead && fail_timed "$tunnel: a node is dead to the others"
+    eventually "$(bound 0 10)" lacks dead "$selvage" cluster list --lab $lab || fail "$tunnel: a node is dead to the others"
     "$selvage" trace acme/web/one 'icmp to 10.0.1.12' --lab $lab | grep -q 'does not answer through its tunnel' || fail "$tunnel: trace does not tell"
     healed=$(now); sound h2
     for pair in "h1 h2" "h2 h1" "h3 h2"; do
         set -- $pair
         becomes "$1" "$2" up 5
-        [ $((since - healed)) -lt 2500 ] || fail_timed "$tunnel: $1 knew late that its tunnel works"
+        ! strict_timing || [ $((since - healed)) -lt 2500 ] || fail "$tunnel: $1 knew late that its tunnel works"
     done
     at acme/web/one ping -c 1 -W 2 10.0.1.12 >/dev/null || fail "$tunnel: ping"
     # A node that is killed says nothing, one that ends says so.
     cut=$(now); "$selvage" lab kill h3 --lab $lab >/dev/null; done=$(now)
     becomes h1 h3 down 5
-    [ $((since - done)) -lt 300 ] || fail_timed "$tunnel: the end of h3 was known late"
+    ! strict_timing || [ $((since - done)) -lt 300 ] || fail "$tunnel: the end of h3 was known late"
     "$selvage" lab start h3 --lab $lab >/dev/null
     becomes h1 h3 up 10; becomes h3 h2 up 10
     down

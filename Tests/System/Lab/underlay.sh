@@ -13,11 +13,9 @@ for host in h1 h2 h3; do tunnels up 4 $host; done
 
 . "$here/pairs.sh"
 stretch "as it is"
-read -r one two < <(share)
-echo "h1 sent $one and $two bytes in a second by its two cards"
 # Probes and what nodes tell each other are some thousand bytes a second.
 least=$((connections * 50000 / EVERY))
-[ "$one" -gt $least ] && [ "$two" -gt $least ] || fail_timed "flows are not shared among both"
+eventually "$(bound 0 1)" both_carry $least || fail "flows are not shared among both"
 
 quietly at h1 ip link set eth1 down
 tunnels down 2 h1
@@ -34,7 +32,7 @@ tunnels down 2 h1
 stretch "the first switch is dead"
 # What was agreed on goes on: by the second one.
 until "$selvage" apply "$work/more.yaml" --lab $lab >"$work/out" 2>&1; do
-    [ $(($(now) - began)) -lt 15000 ] || fail_timed "nothing can be changed"
+    [ $(($(now) - began)) -lt "$(bound 15000 60000)" ] || fail "nothing can be changed"
     sleep 0.1
 done
 echo "changes can be made $(($(now) - began)) ms after that"
@@ -50,7 +48,7 @@ quietly "$selvage" lab heal --lab $lab || fail "the switch can't be healed"
 for host in h1 h2 h3; do tunnels up 4 $host; done
 stretch "all is well again"
 # A guest that stands still does so for longer than probes wait.
-[ "$most" -gt 1000 ] || ! quietly grep "does not answer" /run/selvage-labs/$lab/h?.log || fail_timed "a host was taken for dead"
+! strict_timing || [ "$most" -gt 1000 ] || ! quietly grep "does not answer" /run/selvage-labs/$lab/h?.log || fail "a host was taken for dead"
 "$selvage" get bridges --lab $lab >"$work/out" 2>&1
 grep -q other/new "$work/out" || fail "the change is not there"
 "$selvage" lab partition h1 h2,h3 --lab $lab >"$work/out" 2>&1

@@ -1,17 +1,12 @@
 # shellcheck shell=bash
 # How tests of labs fail. Sourced by lib.sh, here and in Tests/System/Kernel, and by scripts that don't need the rest of it.
 
-# The exit status of a test whose timed check failed (EX_TEMPFAIL). The runner gives no other failure a second try.
-TIMED_STATUS=75
+# strict_timing: succeeds under `make timing`, which enforces tight bounds on time, rate and loss on an idle computer.
+strict_timing() { [ "${SELVAGE_TIMING:-}" = strict ]; }
 
-# fail_timed WORDS: ends the test like `fail`, for a check that a busy machine can fail. Such a check compares a
-# measured time, rate or loss with a bound, or allows a second at most for an answer. A check that something is kept out
-# is never timed.
-fail_timed() {
-    tail -n 20 "${work:-}/out" 2>/dev/null || true
-    echo "FAILED (timed): $*"
-    exit $TIMED_STATUS
-}
+# bound TIGHT GENEROUS: prints the bound that applies. The generous one must hold on a busy computer, and must still
+# fail if the feature is broken.
+bound() { if strict_timing; then echo "$1"; else echo "$2"; fi; }
 
 # absent GREP-ARGUMENT...: ends the test if grep finds a line, or can't search. `set -e` ignores a negated grep.
 absent() {

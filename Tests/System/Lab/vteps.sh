@@ -3,7 +3,7 @@
 # of which knows the two hosts that lead there. One host carries at a time; stations are learned where they are, frames come once.
 #   vteps.sh BINARY        MOST=80 (lost pings of 10 ms in a row)
 lab=test-vteps; . "$(dirname "$0")/lib.sh"
-most=${MOST:-80}
+most=$(bound "${MOST:-80}" 600)
 # Hosts h4 and h5 have nothing of the cluster's: their worlds are the switches of others.
 cat >"$work/net.yaml" <<'YAML'
 tunnel: gre
@@ -80,7 +80,7 @@ kill $two 2>/dev/null; wait
 for n in 1 2; do
     gap=$(longest "$work/ping.$n" "$(sed -n 's/.*icmp_seq=\([0-9]*\).*/\1/p' "$work/ping.$n" | tail -1)")
     echo "ping $n: $gap of 10 ms lost in a row"
-    [ "$gap" -le "$most" ] || fail_timed "ping $n was cut off for too long"
+    [ "$gap" -le "$most" ] || fail "ping $n was cut off for too long"
 done
 # Without the port the interface goes.
 for port in rack1 rack2; do quietly "$selvage" delete port acme/app/$port --lab $lab || fail "$port can't be removed"; done

@@ -39,7 +39,8 @@ for way in "eth0 eth1 h3" "eth1 eth0 h2"; do
     wait $near $far
     near=$(longest "$work/near" 2000) far=$(longest "$work/far" 2000)
     echo "to $host: $near pings of a millisecond lost by bridge, $far through the router"
-    [ "$near" -le "$most" ] && [ "$far" -le "$most" ] || fail_timed "it was not followed"
+    resumes acme/lan/near 10.0.1.11 && resumes acme/db/far 10.0.1.11 || fail "it was not followed"
+    ! strict_timing || { [ "$near" -le "$most" ] && [ "$far" -le "$most" ]; } || fail "it was followed late"
 done
 wait $talk || { cp "$work/talk" "$work/out"; fail "the connection did not go on"; }
 cat "$work/talk"
