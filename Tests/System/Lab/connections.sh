@@ -146,7 +146,7 @@ def meet(own, peer):
 
 command, arguments = sys.argv[1], sys.argv[2:]
 if command == "serve": serve(arguments[0])
-elif command == "replaced": replaced(arguments[0])
+elif command == "replaced": replaced(*arguments)
 elif command == "pieces": pieces(arguments[0], 1812, arguments[1])
 elif command == "meet": meet(*arguments)
 elif command == "mapped":       # The port by which each of these sees one socket.
