@@ -26,7 +26,7 @@ def test_all_targets(skipped_part):
                  *FILTER_OPTIONS, **DEPTH)
     assert re.search(r"Test run with [1-9]\d* tests? .*passed", output), "no test has run"
     for line in SKIP.findall(output):
-        skipped_part(line, covered_by="make kernel" if "openvswitch" in line else None)
+        skipped_part(line)
 
 
 @mark.unit

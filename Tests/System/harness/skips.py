@@ -50,34 +50,27 @@ def pytest_runtest_setup(item):
 
 @pytest.fixture
 def skipped_part(record_property):
-    """Reports that a part of the test was skipped. CI accepts that only if `covered_by` names a suite that runs it."""
-
-    def report(reason, covered_by=None):
-        if covered_by:
-            record_property("deferred", f"{reason} (`{covered_by}` runs it)")
-        else:
-            record_property("skipped", reason)
-
-    return report
+    """A function that reports a skipped part of the test, given the reason."""
+    return functools.partial(record_property, "skipped")
 
 
-def reasons_of(report, kinds):
+def reasons_of(report):
     if report.skipped:
         return [report.longrepr[2].removeprefix("Skipped: ")]
-    return [reason for kind, reason in report.user_properties if kind in kinds and report.when == "call"]
+    return [reason for kind, reason in report.user_properties if kind == "skipped" and report.when == "call"]
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     report = (yield).get_result()
-    if item.config.getoption("fail_on_skip") and not report.failed and (reasons := reasons_of(report, {"skipped"})):
+    if item.config.getoption("fail_on_skip") and not report.failed and (reasons := reasons_of(report)):
         report.outcome = "failed"
         report.longrepr = "\n".join(["skipped, which --fail-on-skip forbids:", *reasons])
 
 
 def pytest_terminal_summary(terminalreporter):
     reports = [report for outcome in ("skipped", "passed") for report in terminalreporter.stats.get(outcome, [])]
-    lines = [f"{report.nodeid}: {reason}" for report in reports for reason in reasons_of(report, {"skipped", "deferred"})]
+    lines = [f"{report.nodeid}: {reason}" for report in reports for reason in reasons_of(report)]
     if lines:
         terminalreporter.section("skipped")
         terminalreporter.line("\n".join(sorted(lines)))

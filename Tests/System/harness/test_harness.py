@@ -141,11 +141,10 @@ def test_skips_are_listed_and_fail_in_ci(inner):
         @pytest.mark.needs("no-such-program")
         def test_a(): pass
         def test_b(): Script("{inner.work}/skip.sh").run()
-        def test_c(skipped_part): skipped_part("no network")
-        def test_d(skipped_part): skipped_part("no module", covered_by="make kernel")""")
-    reasons = ["a: needs the program no-such-program", "b: no disk", "c: no network", "d: no module"]
+        def test_c(skipped_part): skipped_part("no network")""")
+    reasons = ["a: needs the program no-such-program", "b: no disk", "c: no network"]
     inner.expect(0, "\n".join(f"test_inner.py::test_{reason}" for reason in reasons), "-n", "1")
-    inner.expect(1, "2 failed, 1 passed, 1 error", "--fail-on-skip")
+    inner.expect(1, "2 failed, 1 error", "--fail-on-skip")
 
 
 def test_run_resumes_and_repeats_failures(inner):
