@@ -81,6 +81,8 @@ races: setup-test setup-build                   ## unit tests of Store, FlowStat
 
 unit races: export SELVAGE_FILTER = $(ONLY)
 unit races fuzz: JOBS = 0
+# Show the output of tests that passed, too: it has counts and figures.
+unit sim floors operation timing: ARGS = -rA
 $(SUITES):
 	$(PYTEST) -m '$@$(if $(DEPTH),, and not long)'
 $(LONG_SUITES):

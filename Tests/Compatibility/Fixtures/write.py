@@ -6,7 +6,7 @@ ReleasedDataTests, ReleasedJournalTests and Tests/System/Cluster/released.py do.
     write.py BINARY DIRECTORY        as in: write.py selvage-0.3.0 Tests/Compatibility/Fixtures/0.3.0
 
 objects.yaml has what is drawn, traffic.yaml the lab that the journal of flow state comes from. A kind, field, value or format that
-the release knows and the files lack is an error: add it to objects.yaml. Takes three minutes; needs the packages of `make test`.
+the release knows and the files lack is an error: add it to objects.yaml. Takes three minutes; needs the packages of `make test-system`.
 
     log.db, state.db        the node's log and applied state, after it was stopped
     snapshot.snap           as `selvage cluster snapshot save` writes it; nodes send each other the same
