@@ -210,7 +210,8 @@ let programLayer: [Target] = [
 let unitTests: [Target] = [
     tests(
         "Agent", ["Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Simulation", "Topology", "Wire"]),
-    tests("Command", ["API", "Answers", "Client", "Endpoints"]),
+    tests("Client", [nioCore, nioEmbedded, nioHTTP, nioPosix]),
+    tests("Command", ["API", "Answers", "Client", "Endpoints", "Manifest", "Simulation", "Topology", argumentParser]),
     tests("Consensus", ["ClusterSimulation"]),
     tests("Datapath", ["CLinux", "HostStack", "Linux", "Netlink", "Wire"]),
     tests("Diagnosis", ["Fields", "Topology", "Wire"]),

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
 import Foundation
+import Simulation
 import Testing
+import Topology
 
 @testable import API
 
@@ -18,6 +20,16 @@ struct ReportTests {
         #expect(failure?.status == 422 && failure?.detail == "no port")
         let other = #expect(throws: APIError.self) { try read(#"{"flows":{"_0":[]}}"#) }
         #expect(other?.status == 502)
+    }
+
+    @Test func `counters and drop reasons that clients classify keep their released names`() {
+        #expect(ReleasedText.failureCounters.subtracting(PacketCounts.counters.compactMap(\.name)) == ["last refusal"])
+        #expect(DropReason.consumed.rawValue == ReleasedText.consumedDropReason)
+        let decodedByConsole: [DropReason] = [.filtered, .filterRejected, .nobodyElse]
+        #expect(
+            decodedByConsole.map(\.rawValue) == [
+                "dropped by a rule", "rejected by a rule", "no other port in the network",
+            ])
     }
 
     private struct Example: Counts {
