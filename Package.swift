@@ -248,7 +248,7 @@ let unitTests: [Target] = [
 
 let testTools: [Target] = [
     .target(
-        name: "TestSupport", dependencies: ["FlowTables", "Manifest", "Topology", "Wire"],
+        name: "TestSupport", dependencies: ["FlowTables", "Linux", "Manifest", "Topology", "Wire"],
         path: "Tests/Unit/TestSupport",
         swiftSettings: strict),
     // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.

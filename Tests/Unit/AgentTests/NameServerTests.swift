@@ -63,9 +63,9 @@ import Wire
         scene.datapath.sent.removeAll()
         scene.thread.post(.deliver(long, to: question))
         scene.wake()
-        // On a slow machine some of it is sent again already.
-        #expect(received(scene).flatMap(\.data).starts(with: framed(long)))
-        // Another connection from the same port has nothing to do with it.
+        #expect(received(scene).flatMap(\.data) == framed(long))
+        // Another connection from the same port has nothing to do with it. Initial sequence numbers follow the clock.
+        scene.advance(1_000_000)
         _ = send(TCPSegment(sequence: 7, flags: TCPFlags.syn), scene)
         scene.datapath.sent.removeAll()
         scene.thread.post(.deliver(long, to: question))

@@ -203,7 +203,7 @@ import Wire
         #expect(scene.datapath.installed.count == standing + 1)
         // Another host tells that it speaks there.
         let moved = Learned.mac(stranger, vlan: 0, bridge: bridge, port: two)
-        #expect(scene.state.learn(moved, now: monotonicNanoseconds()) == .news)
+        #expect(scene.state.learn(moved, now: scene.now) == .news)
         scene.thread.post(.invalidate(Set(moved.tags)))
         for _ in 0..<3 { scene.wake() }
         #expect(scene.state.port(of: stranger, vlan: 0, bridge: bridge) == two)

@@ -41,8 +41,7 @@ import Wire
         for round in 1...2 as ClosedRange<UInt64> {
             scene.send(answer, port: 2)
             #expect(scene.thread.counters.held == round)
-            let deadline = monotonicNanoseconds() + 5_000_000_000
-            while scene.datapath.installed.isEmpty, monotonicNanoseconds() < deadline { scene.wake() }
+            for _ in 0..<500 where scene.datapath.installed.isEmpty { scene.advance(10_000_000) }
             #expect(scene.datapath.installed.values.map(\.actions) == [[]])
             scene.send(answer, port: 2)
             #expect(scene.thread.counters.held == round, "nobody knew it a moment ago")
@@ -52,8 +51,7 @@ import Wire
             scene.thread.now += AgentLimits.unknownStateNanoseconds
             scene.thread.removeFlowsMissingState(scene.datapath)
             #expect(scene.datapath.installed.isEmpty)
-            let isDue = monotonicNanoseconds() + AgentLimits.unknownStateNanoseconds
-            while monotonicNanoseconds() < isDue { usleep(10_000) }
+            scene.advance(AgentLimits.unknownStateNanoseconds + 1)
         }
     }
 
@@ -66,12 +64,12 @@ import Wire
             return
         }
         let learned = Learned.connection(tuple.reversed, zone: zone, flags: 0)
-        #expect(scene.state.learn(learned, now: monotonicNanoseconds()) == .news)
+        #expect(scene.state.learn(learned, now: scene.now) == .news)
         scene.thread.post(.invalidate(Set(learned.tags)))
         scene.wake()
         scene.send(answer, port: 2)
         #expect(scene.datapath.installed.values.map(\.actions) == [[.output(PortNumber(1))]])
-        let gone = scene.state.expire(now: monotonicNanoseconds() + 86_400_000_000_000)
+        let gone = scene.state.expire(now: scene.now + 86_400_000_000_000)
         #expect(gone.contains(learned.tag))
         scene.thread.post(.invalidate(gone))
         scene.wake()
@@ -107,7 +105,7 @@ import Wire
             return
         }
         let learned = Learned.connection(tuple.reversed, zone: zone, flags: 2)
-        if isKnown { #expect(scene.state.learn(learned, now: monotonicNanoseconds()) == .news) }
+        if isKnown { #expect(scene.state.learn(learned, now: scene.now) == .news) }
         scene.thread.post(isKnown ? .invalidate(Set(learned.tags)) : .unknown([.connection(tuple, zone: zone)]))
         scene.wake()
         #expect(scene.datapath.sent.map(\.actions) == [[.output(PortNumber(2))]])
@@ -148,7 +146,7 @@ import Wire
             (original.destination, original.destinationPort) = (address("203.0.113.10"), 80)
             let learned = Learned.translation(
                 TranslationUse(zone: zone, original: original, reply: tuple, isNew: false, isReturn: false), flags: 2)
-            #expect(scene.state.learn(learned, now: monotonicNanoseconds()) == .news)
+            #expect(scene.state.learn(learned, now: scene.now) == .news)
             scene.thread.post(.invalidate(Set(learned.tags)))
         } else {
             scene.thread.post(.unknown([.translation(tuple, zone: zone)]))
@@ -195,7 +193,7 @@ import Wire
         tuple.sourcePort = 10
         var word = ByteWriter()
         GossipFrame.wanted(FlowReplication.key(ofConnection: tuple.reversed, zone: zone)).encode(into: &word)
-        scene.thread.epoch.replication?.receive(word.bytes, from: PeerID(3), now: monotonicNanoseconds())
+        scene.thread.epoch.replication?.receive(word.bytes, from: PeerID(3), now: scene.now)
         #expect(send(from: 11) == [PeerID(2)])
         #expect(send(from: 10) == [PeerID(2), PeerID(3)])
     }

@@ -44,12 +44,12 @@ final class Scene {
     private let posted: Mailbox
     /// What it told all threads.
     private(set) var broadcasts: [PacketThread.Message] = []
-    /// How far its clock is ahead.
-    private let passed = Time()
+    private let clock = ManualClock()
+    /// The thread's time. Only ``advance(_:)`` moves it, so no timer fires because the test was slow.
+    var now: UInt64 { clock.now.load(ordering: .relaxed) }
 
-    private final class Time: Sendable {
-        private let ahead = Mutex<UInt64>(0)
-        func withLock<R>(_ body: (inout UInt64) -> R) -> R { ahead.withLock { body(&$0) } }
+    private final class ManualClock: Sendable {
+        let now = Atomic(monotonicNanoseconds())
     }
 
     private final class Mailbox: Sendable {
@@ -78,10 +78,11 @@ final class Scene {
         // Both were heard a moment ago.
         var word = ByteWriter()
         GossipFrame.rows(number: 1, bytes: []).encode(into: &word)
-        for peer in [PeerID(2), PeerID(3)] { replication.receive(word.bytes, from: peer, now: monotonicNanoseconds()) }
+        let start = clock.now.load(ordering: .relaxed)
+        for peer in [PeerID(2), PeerID(3)] { replication.receive(word.bytes, from: peer, now: start) }
         thread = PacketThread(
             index: 0, epoch: Scene.epoch(topology, isReplicated ? replication : nil), state: state,
-            installsStanding: installsStanding, clock: { [passed] in monotonicNanoseconds() + passed.withLock { $0 } },
+            installsStanding: installsStanding, clock: { [clock] in clock.now.load(ordering: .relaxed) },
             broadcast: { message in posted.messages.withLock { $0.append(message) } },
             forwardQuestion: { [questions] in
                 if case .name(let question) = $0 { questions.list.withLock { $0.append(question) } }
@@ -111,7 +112,7 @@ final class Scene {
 
     /// Lets time pass, nanoseconds.
     func advance(_ nanoseconds: UInt64) {
-        passed.withLock { $0 += nanoseconds }
+        clock.now.add(nanoseconds, ordering: .relaxed)
         wake()
     }
 

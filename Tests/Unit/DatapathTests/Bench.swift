@@ -5,17 +5,19 @@ import Glibc
 import Linux
 import Netlink
 import Synchronization
+import TestSupport
 import Testing
 import Wire
 
-/// The engines that the suite runs against here: packet sockets wherever namespaces can be made, the kernel's module where
-/// it answers. `SELVAGE_ENGINE=kernel` wants that one and fails without it, for the kernel lane.
+/// The datapaths that the conformance suite tests: the userspace one, and the kernel's where its module is loaded.
+/// `SELVAGE_ENGINE=kernel` selects the kernel's alone, and fails without it.
 enum Engines {
+    static let canRun = getenv("SELVAGE_ENGINE") != nil || TestHost.allowsNetworkNamespaces
+
     static let all: [DatapathKind] = {
         if let wanted = getenv("SELVAGE_ENGINE"), let kind = DatapathKind(rawValue: String(cString: wanted)) {
             return [kind]
         }
-        guard getuid() == 0 else { return [] }
         return KernelDatapath.isAvailable ? [.userspace, .kernel] : [.userspace]
     }()
 }
@@ -26,7 +28,6 @@ final class Bench {
     let numbers: [PortNumber]
     private let ends: [Descriptor]
     let handler: RecordingHandler
-    static let deadlineNanoseconds: UInt64 = 5_000_000_000
 
     /// Runs a test on a thread in a fresh namespace.
     static func run(_ kind: DatapathKind, _ body: @escaping @Sendable (Bench) throws -> Void) throws {
@@ -92,7 +93,7 @@ final class Bench {
 
     /// The next frame out of a port that passes a filter; what the kernel itself chats is passed over.
     func receive(
-        from port: Int, _ note: String = "", within nanoseconds: UInt64 = Bench.deadlineNanoseconds,
+        from port: Int, _ note: String = "", within nanoseconds: UInt64 = TestHost.deadlineNanoseconds,
         where isWanted: ([UInt8]) -> Bool = { _ in true }
     ) throws -> [UInt8] {
         let deadline = monotonicNanoseconds() + nanoseconds
@@ -164,7 +165,7 @@ final class Bench {
 
     /// The next upcall that is not the kernel's own chatter.
     func upcall(_ note: String = "") throws -> RecordingHandler.Upcall {
-        let deadline = monotonicNanoseconds() + Bench.deadlineNanoseconds
+        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             let next = handler.upcalls.withLock { $0.isEmpty ? nil : $0.removeFirst() }
             if let next {

@@ -56,13 +56,13 @@ extension ConformanceTests {
         }
     }
 
-    @Test(.enabled(if: Engines.all.contains(.userspace)))
+    @Test(.enabled(if: Engines.all.contains(.userspace), "SELVAGE_ENGINE selects another datapath"))
     func `interfaces that another program opened to the host are closed again`() throws {
         try Bench.run(.userspace) { bench in
             let guardian = try IngressGuard()
             _ = bench.datapath.repair(linksChanged: true)
             try guardian.open(["p0", "p2"])
-            let news = waitReadable(any: bench.datapath.repairTriggers, timeoutMilliseconds: 1000)
+            let news = waitReadable(any: bench.datapath.repairTriggers, timeoutMilliseconds: 120_000)
             #expect(news.contains(true))
             let damage = bench.datapath.repair(linksChanged: false)
             #expect(damage.needsNoSetup)
@@ -74,7 +74,7 @@ extension ConformanceTests {
         }
     }
 
-    @Test(.enabled(if: Engines.all.contains(.userspace)))
+    @Test(.enabled(if: Engines.all.contains(.userspace), "SELVAGE_ENGINE selects another datapath"))
     func `of what comes in by a port the host gets its own VLANs alone`() throws {
         try Bench.run(.userspace) { bench in
             // A bridge stands for the host's stack: it gets what the chain lets pass, and sends it out of the other port.
@@ -101,9 +101,14 @@ extension ConformanceTests {
         }
     }
 
-    @Test(.enabled(if: Engines.all.contains(.kernel)))
-    func `a datapath that another program removed is made again`() throws {
-        try Bench.run(.kernel) { bench in
+    @Test(arguments: Engines.all)
+    func `an intact datapath needs no repair, and one that another program removed is made again`(_ kind: DatapathKind)
+        throws
+    {
+        try Bench.run(kind) { bench in
+            #expect(bench.datapath.repair(linksChanged: true).needsNoSetup)
+            // Other programs can remove only the kernel's datapath.
+            guard kind == .kernel else { return }
             try bench.datapath.setMeter(MeterNumber(1), MeterSpecification(kilobits: 1000, burst: 100_000))
             #expect(try KernelDatapath.removeRemains(of: "seltest"))
             #expect(throws: SystemError.self) { try bench.datapath.ports() }

@@ -13,7 +13,7 @@ extension ConformanceTests {
         _ kind: DatapathKind
     ) throws {
         try Bench.run(kind) { bench in
-            let (rate, burst) = (UInt32(16_000), UInt32(100_000))
+            let (rate, burst) = (UInt32(800), UInt32(100_000))
             let meter = MeterNumber(7)
             try bench.datapath.setMeter(meter, MeterSpecification(kilobits: rate, burst: burst))
             bench.install(
@@ -23,34 +23,33 @@ extension ConformanceTests {
             func sent(_ place: Int) throws -> UInt64 {
                 try bench.datapath.ports().first { $0.number == bench.numbers[place] }?.sentBytes ?? 0
             }
-            func send(for nanoseconds: UInt64) throws -> (metered: Double, free: Double, seconds: Double) {
-                let before = (try sent(1), try sent(2))
-                let began = monotonicNanoseconds()
-                while monotonicNanoseconds() < began + nanoseconds {
-                    // Faster than the rate, and not much more than an engine can read.
+            /// Idles, and then offers several bursts. Returns the bytes that passed the meter.
+            func offer(afterMilliseconds idle: UInt32 = 0) throws -> Double {
+                let before = (metered: try sent(1), free: try sent(2))
+                usleep(idle * 1000)
+                try wait("the unmetered copies") {
                     for _ in 0..<8 { try bench.send(udp(size: 1000), into: 0) }
-                    usleep(1000)
+                    return try sent(2) - before.free >= 4 * burst
                 }
-                let seconds = Double(monotonicNanoseconds() - began) / 1e9
-                try wait("the last packet to be through") {
-                    let now = try sent(2)
-                    usleep(50_000)
-                    return try sent(2) == now
-                }
-                return (Double(try sent(1) - before.0), Double(try sent(2) - before.1), seconds)
+                return Double(try sent(1) - before.metered)
             }
-            let found = try send(for: 2_000_000_000)
-            let most = Double(burst) + Double(rate) * 125 * found.seconds
-            #expect(found.free > 1.3 * most, "it was not more than the meter lets through")
-            #expect(abs(found.metered - most) < 0.05 * most, "\(found.metered) of \(most) bytes")
-            // Another rate from now on; what is not there lets all through.
+            // Delays can't break these bounds: the lower ones count only idle time, and the upper one all elapsed time.
+            let bytesPerSecond = Double(rate) * 125
+            let began = monotonicNanoseconds()
+            let (first, refilled) = (try offer(), try offer(afterMilliseconds: 500))
+            let seconds = Double(monotonicNanoseconds() - began) / 1e9
+            #expect(first > 0.95 * Double(burst))
+            #expect(refilled > 0.95 * 0.5 * bytesPerSecond)
+            #expect(first + refilled < 1.05 * (Double(burst) + bytesPerSecond * seconds))
+
             try bench.datapath.setMeter(meter, MeterSpecification(kilobits: 4 * rate, burst: burst))
-            let more = try send(for: 1_000_000_000)
-            #expect(more.metered > 1.5 * found.metered * more.seconds / found.seconds)
+            _ = try offer()
+            #expect(try offer(afterMilliseconds: 200) > 0.95 * 0.2 * 4 * bytesPerSecond)
+
+            // A missing meter passes everything.
             try bench.datapath.removeMeter(meter)
             try bench.datapath.removeMeter(meter)
-            let all = try send(for: 500_000_000)
-            #expect(all.metered == all.free && all.free > 0)
+            #expect(try offer() > 3 * Double(burst))
         }
     }
 

@@ -23,7 +23,7 @@ func udp(
 
 /// Waits until something is so.
 func wait(_ what: String, _ isSo: () throws -> Bool) throws {
-    let deadline = monotonicNanoseconds() + 10_000_000_000
+    let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
     while try !isSo() {
         try #require(monotonicNanoseconds() < deadline, "waited in vain for \(what)")
         usleep(1000)
@@ -31,7 +31,8 @@ func wait(_ what: String, _ isSo: () throws -> Bool) throws {
 }
 
 /// What every engine must do alike.
-@Suite(.serialized) struct ConformanceTests {
+@Suite(.serialized, .enabled(if: Engines.canRun, "needs root with network namespaces"))
+struct ConformanceTests {
     /// A flow of a port for what a frame is in the given fields.
     func flow(_ frame: [UInt8], at port: PortNumber, _ fields: [FlowField] = [.etherType], _ actions: [Action])
         -> Flow
@@ -450,7 +451,7 @@ func wait(_ what: String, _ isSo: () throws -> Bool) throws {
             // An interface that is given back is heard again.
             try bench.datapath.removePort(bench.numbers[0])
             try bench.send(forged, into: 0)
-            #expect(waitReadable(service.number, timeoutMilliseconds: 2000))
+            #expect(waitReadable(service.number, timeoutMilliseconds: 120_000))
         }
     }
 

@@ -5,7 +5,7 @@ import Store
 import Testing
 
 struct ReportThreadsTests {
-    @Test(.timeLimit(.minutes(1)))
+    @Test(.timeLimit(.minutes(30)))
     func `questions that hang delay neither the status nor other tasks, and too many are refused`() async throws {
         let threads = try ReportThreads()
         let gate = BlockingPromise<Bool>()

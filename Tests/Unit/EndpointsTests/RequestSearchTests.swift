@@ -12,7 +12,7 @@ import Wire
 /// what the operator has linked, and no answer tells about them.
 @Suite struct RequestSearchTests {
     /// Requests of one search. `SELVAGE_REQUESTS` sets another number.
-    static let requests = ProcessInfo.processInfo.environment["SELVAGE_REQUESTS"].flatMap { Int($0) } ?? 4000
+    static let requests = ProcessInfo.processInfo.environment["SELVAGE_REQUESTS"].flatMap { Int($0) } ?? scaled(4000)
     /// Changes after which the scene is drawn again, since the tenant loses its cables and machines over time.
     private static let changesPerScene = 8
 

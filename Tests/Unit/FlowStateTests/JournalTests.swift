@@ -5,6 +5,7 @@ import Gossip
 import Linux
 import SQLite
 import Synchronization
+import TestSupport
 import Testing
 import Wire
 
@@ -40,7 +41,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     }
 
     private func until(_ condition: () -> Bool) -> Bool {
-        let deadline = monotonicNanoseconds() + 20_000_000_000
+        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             if condition() { return true }
             usleep(10_000)
@@ -141,7 +142,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         let second = table()
         // A long lock ends when the node has said that it waits.
         let again = try JournalWriter(
-            second, path: path, busyTimeoutMilliseconds: isLong ? 200 : Database.busyTimeoutMilliseconds
+            second, path: path, busyTimeoutMilliseconds: isLong ? 200 : 120_000
         ) { line in
             said.withLock { $0.append(line) }
             end.put(true)

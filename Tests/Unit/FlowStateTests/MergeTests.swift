@@ -292,7 +292,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
 
     @Test func `in whichever order rows come, the same stands`() throws {
         var random = SeededRandom(seed: SeededRandom.seed)
-        for _ in 0..<60 {
+        for _ in 0..<scaled(60) {
             let hosts = Hosts(3)
             var lifetimes = ConnectionLifetimes()
             lifetimes.tcpOpening = 2 * second
@@ -351,7 +351,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
                 hosts.hosts[0].table.question(isFull: true, now: hosts.now),
                 hosts.hosts[0].table.allRows(now: hosts.now),
             ]
-        for _ in 0..<20_000 {
+        for _ in 0..<scaled(20_000) {
             var bytes = samples.randomElement(using: &random) ?? []
             for _ in 0..<Int.random(in: 0..<4, using: &random) where !bytes.isEmpty {
                 bytes[Int.random(in: 0..<bytes.count, using: &random)] = UInt8.random(in: 0...255, using: &random)

@@ -5,6 +5,7 @@ import Gossip
 import Linux
 import Synchronization
 import TLS
+import TestSupport
 import Testing
 import Wire
 
@@ -76,7 +77,7 @@ private final class PortPair: Sendable {
     }
 
     func until(_ condition: () -> Bool) -> Bool {
-        let deadline = monotonicNanoseconds() + 10_000_000_000
+        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             if condition() { return true }
             usleep(2000)

@@ -5,6 +5,7 @@ import Foundation
 import Gossip
 import Linux
 import Synchronization
+import TestSupport
 import Wire
 
 /// Several hosts' tables in one room, with a network between them that tests lose datagrams of.
@@ -143,7 +144,7 @@ func afterRestart(rows: UInt64, _ fill: (StateTable) -> Void) throws -> StateTab
     let before = table()
     let writer = try JournalWriter(before, path: directory + "/flowstate.db", say: { _ in })
     fill(before)
-    let deadline = monotonicNanoseconds() + 5_000_000_000
+    let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
     while writer.status.written < rows, monotonicNanoseconds() < deadline { usleep(1000) }
     writer.stop()
     let after = table()

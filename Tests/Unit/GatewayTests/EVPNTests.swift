@@ -48,7 +48,7 @@ import Wire
         for port in topology.evpnPorts(of: "h1") { #expect(VXLANDevices.Plan(port, topology) == nil) }
     }
 
-    @Test func `FRRouting takes what each part is told`() throws {
+    @Test(.needsFRR) func `FRRouting takes what each part is told`() throws {
         let plan = try #require(EVPNPlan(try draw(Self.drawing), host: "h1"))
         let front = EVPNConfiguration.front(plan)
         var texts = [

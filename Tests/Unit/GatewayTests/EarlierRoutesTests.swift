@@ -11,7 +11,7 @@ import Wire
 @testable import Gateway
 
 @Suite struct EarlierRoutesTests {
-    @Test(.enabled(if: geteuid() == 0))
+    @Test(.needsNamespaces, .needsBIRD)
     func `what an earlier daemon told is doubtful at once, and where there was none nothing is`() throws {
         let directory = FileManager.default.temporaryDirectory.appending(path: "selvage-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -32,7 +32,7 @@ import Wire
                     say: { _ in })
             }
             defer { daemon.close() }
-            let deadline = ContinuousClock.now + .seconds(20)
+            let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
             // It doubts before it starts anything.
             while !daemon.status().isRunning, .now < deadline { usleep(20_000) }
             #expect(daemon.status().isRunning)

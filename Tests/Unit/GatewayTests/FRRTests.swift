@@ -13,7 +13,7 @@ import Wire
 
 /// What FRRouting is told for an uplink, and what it tells.
 @Suite struct FRRTests {
-    @Test func `FRRouting takes whatever peers validation lets pass`() throws {
+    @Test(.needsFRR) func `FRRouting takes whatever peers validation lets pass`() throws {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
         for _ in 0..<12 {
@@ -107,7 +107,7 @@ import Wire
         #expect(list[2].problem == "it sent more routes than its limit")
     }
 
-    @Test(.enabled(if: geteuid() == 0 && FRRTests.isRealRoot))
+    @Test(.needsNamespaces, .needsRealRoot, .needsFRR)
     func `FRRouting runs as a user of its own outside of labs, and is asked how its sessions are`() throws {
         let directory = FileManager.default.temporaryDirectory.appending(path: "selvage-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -121,7 +121,7 @@ import Wire
         }
         defer { daemon.close() }
         daemon.announce([try Prefix(parsing: "203.0.113.0/24"), try Prefix(parsing: "2001:db8::/32")])
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
         var status = daemon.status()
         while status.peers.first?.state == "down" || !status.isRunning, .now < deadline {
             usleep(50_000)
@@ -138,10 +138,6 @@ import Wire
     }
 
     /// Whether root here is root of the machine: FRRouting's user is not there in other worlds.
-    private static var isRealRoot: Bool {
-        (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295") == true
-    }
-
     @Test func `FRRouting is asked by BFD as often as it can`() throws {
         let text = Uplinks.everything.replacing("interface: eth1", with: "interface: eth1\n            daemon: frr")
         #expect(try draw(text).ports[#require(PortPath("t/gw/up"))]?.uplink?.daemon == .frr)

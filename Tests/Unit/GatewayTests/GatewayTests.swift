@@ -21,14 +21,14 @@ import Wire
         return BirdProcess.check(file, output: file + ".check")
     }
 
-    @Test func `BIRD takes a configuration with everything that may be said of peers`() throws {
+    @Test(.needsBIRD) func `BIRD takes a configuration with everything that may be said of peers`() throws {
         let text = BirdConfiguration(try Uplinks.plan(), snippet: nil).text
         #expect(try refusal(text) == nil, "\(text)")
         #expect(text.contains("router id 192.0.2.99;"))
         #expect(text.contains("password \"s3cr%t\";") && text.contains("receive limit 1000 action disable;"))
     }
 
-    @Test func `BIRD takes whatever peers validation lets pass`() throws {
+    @Test(.needsBIRD) func `BIRD takes whatever peers validation lets pass`() throws {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
         for _ in 0..<12 {

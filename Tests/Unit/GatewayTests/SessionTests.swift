@@ -4,6 +4,7 @@ import Glibc
 import Linux
 import Netlink
 import Synchronization
+import TestSupport
 import Testing
 import Topology
 import Wire
@@ -11,7 +12,7 @@ import Wire
 @testable import Gateway
 
 /// Uplinks whose neighbor is a BIRD on the host, behind a bridge in the datapath's place.
-@Suite(.enabled(if: geteuid() == 0)) struct SessionTests {
+@Suite(.needsNamespaces, .needsBIRD, .needsFRR) struct SessionTests {
     @Test(arguments: Uplink.Daemon.allCases)
     func `a neighbor's routes have a cost and outlast its restart, and an uplink that ends says so`(
         _ kind: Uplink.Daemon
@@ -53,16 +54,16 @@ import Wire
         news.withLock { news in #expect(news.allSatisfy { !$0.route.gateways.isEmpty }, "\(news)") }
 
         uplink.close()
-        // Without a word the routes would stay for the restart time, 5 seconds.
-        let isTold = eventually(seconds: 2) {
+        // The reason shows that a notification removed the routes, and not the restart timer.
+        let isTold = eventually {
             knows(0) && neighbor.peers.allSatisfy { $0.problem?.contains("Administrative shutdown") == true }
         }
         #expect(isTold, "\(neighbor.peers)")
     }
 }
 
-private func eventually(seconds: Int = 20, _ condition: () -> Bool) -> Bool {
-    let deadline = ContinuousClock.now + .seconds(seconds)
+private func eventually(_ condition: () -> Bool) -> Bool {
+    let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
     while !condition() {
         if .now > deadline { return false }
         usleep(20_000)

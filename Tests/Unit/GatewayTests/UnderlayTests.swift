@@ -3,6 +3,7 @@ import Foundation
 import Linux
 import Manifest
 import Netlink
+import TestSupport
 import Testing
 import Topology
 import Wire
@@ -29,7 +30,7 @@ import Wire
         return path
     }
 
-    @Test func `BIRD takes a configuration with everything that may be said of a host`() throws {
+    @Test(.needsBIRD) func `BIRD takes a configuration with everything that may be said of a host`() throws {
         let directory = try temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let plan = try ManifestReader.readUnderlay(Self.everything, file: "underlay.yaml")
@@ -71,7 +72,7 @@ import Wire
         } catch { #expect("\(error)".contains(words), "\(error)") }
     }
 
-    @Test(.enabled(if: geteuid() == 0))
+    @Test(.needsNamespaces)
     func `a peer is reached by the card whose address names it as the other end`() throws {
         let (own, far) = (try #require(IPAddress("10.1.0.1")), try #require(IPAddress("192.0.2.9")))
         let cards = try NetworkNamespace.make("a host").inside {
@@ -86,7 +87,7 @@ import Wire
         #expect(cards == [far: BirdPeers.LocalEnd(address: own, interface: "lo")])
     }
 
-    @Test(.enabled(if: geteuid() == 0))
+    @Test(.needsNamespaces, .needsBIRD)
     func `a host's daemon outlives who started it, is found again, and goes with all that it did`() throws {
         let directory = try temporaryDirectory() + "/underlay"
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -111,7 +112,7 @@ import Wire
             #expect(pid() == number)
             kill(process, SIGKILL)
             func waitUntil(_ condition: () -> Bool) {
-                let deadline = ContinuousClock.now + .seconds(20)
+                let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
                 while !condition(), .now < deadline { usleep(20_000) }
             }
             waitUntil { second.status().failures == 1 && second.status().isRunning && pid() != number }

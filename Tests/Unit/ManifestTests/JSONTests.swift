@@ -11,7 +11,7 @@ import Testing
         var random = SeededRandom(seed: SeededRandom.seed)
         let source = Array(#"{"a":[10,-2.5e1,0.25,true,null],"b":{"c":"x\n\u00fc\ud83d\ude00ü\\\"\/"}, "d":[]}"#.utf8)
         var accepted = 0
-        for round in 0..<5000 {
+        for round in 0..<scaled(5000) {
             var bytes = source
             for _ in 0..<round % 4 {
                 bytes[Int.random(in: bytes.indices, using: &random)] =
@@ -23,7 +23,7 @@ import Testing
             #expect(try JSONDecoder().decode(Value.self, from: Data(value.json)) == value)
             if let theirs = try? JSONDecoder().decode(Value.self, from: Data(bytes)) { #expect(theirs == value) }
         }
-        #expect(accepted > 1000)
+        #expect(accepted > scaled(1000))
     }
 
     @Test(arguments: [

@@ -12,7 +12,7 @@ import Wire
         var random = SeededRandom(seed: seed)
         var changes = TopologyChanges()
         var topology = try draw(drawing)
-        for round in 0..<150 {
+        for round in 0..<scaled(150) {
             topology = changes.next(topology, &random)
             let text = ManifestWriter.write(topology)
             let read: Topology

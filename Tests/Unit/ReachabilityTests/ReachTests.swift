@@ -9,7 +9,7 @@ import Wire
 
 @Suite struct ReachTests {
     private static let topologies =
-        ProcessInfo.processInfo.environment["SELVAGE_TOPOLOGIES"].flatMap { UInt64($0) } ?? 40
+        ProcessInfo.processInfo.environment["SELVAGE_TOPOLOGIES"].flatMap { UInt64($0) } ?? UInt64(scaled(40))
 
     /// Some random networks need more than a request may take.
     private var ample: Budget { Budget(probes: 20_000_000) }

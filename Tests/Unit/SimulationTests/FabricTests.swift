@@ -33,7 +33,7 @@ import Wire
         let drawn = fabric.localPorts.map { fabric.standIns(of: $0).map(fabric.name) }
         #expect(
             !drawn.isEmpty && drawn.allSatisfy { Set($0).contains("h1") }, "ports of one group stand in for each other")
-        for round in 0..<150 {
+        for round in 0..<scaled(150) {
             let next = changes.next(topology, &random)
             let difference = TopologyDifference(from: topology, to: next)
             let before = fabric
@@ -81,7 +81,7 @@ import Wire
                 if a != b { return }
             }
         }
-        #expect(patched > 50, "seed \(seed): hardly a fabric was patched: \(patched)")
+        #expect(patched > scaled(50), "seed \(seed): hardly a fabric was patched: \(patched)")
     }
 
     private func arrival(_ key: UInt32, _ host: TestHost) -> [String] {

@@ -22,7 +22,7 @@ import Wire
     @Test func `the longest prefix is found, and so many bits are told that decide`() {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
-        for round in 0..<60 {
+        for round in 0..<scaled(60) {
             var model: [Prefix: Int32] = [:]
             var tries = [AddressFamily.ipv4: PrefixTrie(), .ipv6: PrefixTrie()]
             // A copy stays what it was.
@@ -223,7 +223,7 @@ import Wire
             "2001:db8::/32", "8.9.0.0/17",
         ]
         var concerned = 0
-        for round in 0..<300 {
+        for round in 0..<scaled(300) {
             func routes() -> [(String, String, [String], UInt32)] {
                 prefixes.compactMap { prefix in
                     guard Int.random(in: 0..<3, using: &random) == 0 else { return nil }
@@ -244,7 +244,7 @@ import Wire
                 #expect(!tags.isDisjoint(with: before.tags), "seed \(seed) round \(round) \(place)")
             }
         }
-        #expect(concerned > 100)
+        #expect(concerned > scaled(100))
     }
 
     // MARK: - Daemons

@@ -10,7 +10,8 @@ import Wire
 
 @Suite struct PolicyTests {
     /// More cases than a run of all tests has time for: `SELVAGE_CASES=1000000`.
-    private static let cases = ProcessInfo.processInfo.environment["SELVAGE_CASES"].flatMap { Int($0) } ?? 40_000
+    private static let cases =
+        ProcessInfo.processInfo.environment["SELVAGE_CASES"].flatMap { Int($0) } ?? scaled(40_000)
 
     /// What became of a packet that only filters can stop.
     private func decision(_ verdict: Verdict) -> PolicyModel.Decision {

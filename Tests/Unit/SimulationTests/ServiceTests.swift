@@ -408,7 +408,7 @@ import Wire
         var random = SeededRandom(seed: seed)
         let names = ["a1", "a2", "a3", "a4", "b1", "b2"]
         struct Hop: Hashable { var through: String, vlan: Int, direction: String, isDNS: Bool }
-        for round in 0..<60 {
+        for round in 0..<scaled(60) {
             var drawn: [String: [Hop]] = [:]
             for name in names where Int.random(in: 0...2, using: &random) > 0 {
                 var hops: [Hop] = []

@@ -125,7 +125,7 @@ import Wire
         var random = SeededRandom(seed: seed)
         let (host, ports) = try host(drawing)
         var reused = Simulator(fabric: host.fabric, state: host.state)
-        for round in 0..<2000 {
+        for round in 0..<scaled(2000) {
             let frame = randomFrame(host, ports, &random)
             let place = try #require(ports.randomElement(using: &random)).description
             let (fresh, later) = (host.send(frame, at: place), host.send(frame, at: place, by: &reused))
@@ -153,7 +153,7 @@ import Wire
             for learned in verdict.learned where Bool.random(using: &random) { host.state.learn(learned) }
         }
         var cacheable = 0
-        for round in 0..<4000 {
+        for round in 0..<scaled(4000) {
             let frame = randomFrame(host, ports, &random)
             let path = try #require(ports.randomElement(using: &random))
             let index = try #require(host.fabric.port(path))
@@ -171,7 +171,7 @@ import Wire
                 )
             }
         }
-        #expect(cacheable > 300, "too few verdicts could be installed: \(cacheable)")
+        #expect(cacheable > scaled(300), "too few verdicts could be installed: \(cacheable)")
     }
 
     /// Another key that the flow of `key` and `mask` holds.
@@ -275,7 +275,7 @@ import Wire
         let names = plain.fabric.topology.ports.keys.sorted()
         let port = try #require(PortPath("t/a/vm"))
         var concerned = 0
-        for round in 0..<400 {
+        for round in 0..<scaled(400) {
             // Some seeds draw changes that concern few flows: they draw more of them.
             if round >= 100, concerned > 100 { break }
             let (one, what) = try changed(plain.fabric.topology, &random)
@@ -305,6 +305,6 @@ import Wire
                 }
             }
         }
-        #expect(concerned > 100, "too few flows were concerned: \(concerned)")
+        #expect(concerned > scaled(100), "too few flows were concerned: \(concerned)")
     }
 }

@@ -14,7 +14,8 @@ import Wire
 /// do the flows that come of it. A case that fails is made small and printed as a manifest with commands that trace it.
 @Suite struct TranslationModelTests {
     /// More cases than a run of all tests has time for: `SELVAGE_CASES=1000000`.
-    private static let cases = ProcessInfo.processInfo.environment["SELVAGE_CASES"].flatMap { Int($0) } ?? 20_000
+    private static let cases =
+        ProcessInfo.processInfo.environment["SELVAGE_CASES"].flatMap { Int($0) } ?? scaled(20_000)
 
     private static let shares = 4
 

@@ -116,7 +116,7 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
         var state = ClusterState()
         var done = 0
         var refused = 0
-        for index in UInt64(1)...3000 {
+        for index in 1...UInt64(scaled(3000)) {
             let before = state
             let transaction = changes.next(state)
             let applied = try state.apply(entry(index, transaction))
@@ -142,7 +142,7 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
             #expect(copy.topology == state.topology && copy.nodes == state.nodes && copy.leases == state.leases)
             if index % 100 == 0 { state = copy }
         }
-        #expect(done > 300 && refused > 300, "seed \(seed): \(done) done, \(refused) refused")
+        #expect(done > scaled(300) && refused > scaled(300), "seed \(seed): \(done) done, \(refused) refused")
     }
 
     @Test func `what is written row by row is the state that was written from`() throws {

@@ -186,7 +186,7 @@ import Wire
         first.closeOutdatedConnections()
         await #expect(throws: StoreRefusal.self) { try await second.submit([bridge("shut")], timeout: .seconds(1)) }
         first.use(try cluster.credentials(1))
-        #expect(wasDone(try await second.submit([bridge("after")], timeout: .seconds(15))))
+        #expect(wasDone(try await second.submit([bridge("after")])))
         await cluster.stopAll()
     }
 }

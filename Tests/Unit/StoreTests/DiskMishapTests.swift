@@ -24,7 +24,7 @@ import Topology
         let leader = try await cluster.leader()
         try await withThrowingDiscardingTaskGroup { group in
             for _ in 0..<StoreLimits.checkpointEntries {
-                group.addTask { _ = try await leader.submit([bridge("b")], timeout: .seconds(60)) }
+                group.addTask { _ = try await leader.submit([bridge("b")]) }
             }
         }
         try await cluster.wait("a short log") { try await cluster[count].status().first > 1 }
@@ -39,7 +39,7 @@ import Topology
         #expect(try await cluster[2].status().last.index == 0)
         try await cluster.start(1)
         try await cluster.wait("the state") { try has(cluster[2], "b") }
-        #expect(wasDone(try await cluster[2].submit([bridge("c")], timeout: .seconds(15))))
+        #expect(wasDone(try await cluster[2].submit([bridge("c")])))
         await cluster.stopAll()
     }
 
@@ -53,12 +53,12 @@ import Topology
     @Test(arguments: [1, 2] as [UInt64])
     func `a damaged log continues after the state`(_ count: UInt64) async throws {
         let cluster = try await TestCluster.of(count)
-        _ = try await cluster[count].submit([bridge("b")], timeout: .seconds(15))
+        _ = try await cluster[count].submit([bridge("b")])
         await cluster.stopAll()
         try damage(cluster.path(count) + "/log.db")
         for node in 1...count { try await cluster.start(node) }
         #expect(try has(cluster[count], "b"))
-        #expect(wasDone(try await cluster[count].submit([bridge("c")], timeout: .seconds(15))))
+        #expect(wasDone(try await cluster[count].submit([bridge("c")])))
         #expect(Files.size(cluster.path(count) + "/log.db.damaged") == 8192)
         await cluster.stopAll()
     }

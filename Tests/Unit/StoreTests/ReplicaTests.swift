@@ -76,7 +76,7 @@ import Topology
             for client in 0..<clients {
                 group.addTask {
                     for number in 0..<leasesPerClient {
-                        let outcome = try await other.submit([lease], timeout: .seconds(30))
+                        let outcome = try await other.submit([lease])
                         #expect(wasDone(outcome))
                         guard client == 0, number == 2 else { continue }
                         await cluster.stop(leader.id.value)
@@ -100,13 +100,13 @@ import Topology
         await cluster.stop(other.value)
         // The leader appends it, and can't commit it. Only this node can win the next election, and then sends it again.
         let lease = Transaction.Operation.lease(pool: "pool", blocks: 0..<8, count: 1, leader.id)
-        async let pending = leader.submit([lease], timeout: .seconds(60))
+        async let pending = leader.submit([lease])
         try await cluster.wait("no leader") { leader.agreement.leader == nil }
         try await cluster.start(other.value)
         let outcome = try await pending
         #expect(wasDone(outcome))
         // This one follows the second copy in the log.
-        _ = try await leader.submit([bridge("after")], timeout: .seconds(30))
+        _ = try await leader.submit([bridge("after")])
         #expect(leader.state.leases["pool"]?.first?.blocks == [0])
         await cluster.stopAll()
     }
@@ -130,7 +130,7 @@ import Topology
         let leader = try await cluster.leader()
         await cluster.stop(3 - leader.id.value)
         let before = try await leader.status().last
-        async let outcome = leader.submit([bridge("b")], timeout: .seconds(60))
+        async let outcome = leader.submit([bridge("b")])
         try await cluster.wait("the entry") { try await leader.status().last != before }
         await cluster.stopAll()
         var failure: StoreRefusal?
@@ -147,7 +147,7 @@ import Topology
         try await withThrowingTaskGroup(of: Void.self) { group in
             for number in 0..<5000 {
                 if number >= 64 { _ = try await group.next() }
-                group.addTask { _ = try await founder.submit([bridge("b\(number)")], timeout: .seconds(60)) }
+                group.addTask { _ = try await founder.submit([bridge("b\(number)")]) }
             }
             try await group.waitForAll()
         }
@@ -199,7 +199,7 @@ import Topology
         let other = try #require(cluster.running.first { $0.id != leader.id })
         _ = try await other.submit([.removeNode(leader.id)])
         try await cluster.wait("two members") { other.state.members.all.count == 2 && !other.state.members.isJoint }
-        #expect(wasDone(try await other.submit([bridge("without")], timeout: .seconds(10))))
+        #expect(wasDone(try await other.submit([bridge("without")])))
         await cluster.stopAll()
     }
 
@@ -212,7 +212,7 @@ import Topology
         }
         try await cluster.start(1)
         try await cluster.start(2)
-        #expect(wasDone(try await cluster[3].submit([bridge("late")], timeout: .seconds(10))))
+        #expect(wasDone(try await cluster[3].submit([bridge("late")])))
         await cluster.stopAll()
     }
 
@@ -224,7 +224,7 @@ import Topology
         await cluster.stop(2)
         try copyFiles(directory, copy)
         try await cluster.start(2)
-        _ = try await cluster[1].submit([bridge("b")], timeout: .seconds(10))
+        _ = try await cluster[1].submit([bridge("b")])
         var configuration = Replica.Configuration(
             directory: copy, identity: cluster.identity(2), listen: ("127.0.0.1", cluster.port(9)),
             address: "127.0.0.1:\(cluster.port(9))", program: "test", credentials: try cluster.credentials(2))

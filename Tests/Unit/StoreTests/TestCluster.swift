@@ -107,11 +107,11 @@ final class TestCluster: Sendable {
 
     /// Waits for a condition.
     func wait(
-        _ what: String, seconds: Double = 15, _ location: SourceLocation = #_sourceLocation,
+        _ what: String, seconds: Int = TestHost.deadlineSeconds, _ location: SourceLocation = #_sourceLocation,
         until condition: () async throws -> Bool
     ) async throws {
         // Only the pauses count: other tests may keep all threads of the pool for longer than the whole time.
-        for _ in 0..<Int(seconds * 100) {
+        for _ in 0..<seconds * 100 {
             if try await condition() { return }
             try await Task.sleep(for: .milliseconds(10))
         }
@@ -147,6 +147,17 @@ final class TestCluster: Sendable {
         }
         return cluster
     }
+}
+
+/// The production timeouts are too short for a busy computer.
+extension Replica {
+    private static let testTimeout = TimeAmount.seconds(Int64(TestHost.deadlineSeconds))
+
+    func submit(_ operations: [Transaction.Operation]) async throws -> Outcome {
+        try await submit(operations, timeout: Self.testTimeout)
+    }
+
+    func barrier() async throws { try await barrier(timeout: Self.testTimeout) }
 }
 
 func bridge(_ name: String) -> Transaction.Operation {

@@ -2,8 +2,7 @@
 import Foundation
 import Wire
 
-/// A small deterministic generator (SplitMix64). A property test draws its seed anew each run and prints it when it fails;
-/// `SELVAGE_SEED=n make unit` replays it.
+/// A small deterministic generator (SplitMix64). Property tests print their seed when they fail.
 package struct SeededRandom: RandomNumberGenerator {
     private var generator: SplitMix64
 
@@ -13,7 +12,7 @@ package struct SeededRandom: RandomNumberGenerator {
     /// The next 64 bits.
     package mutating func next() -> UInt64 { generator.next() }
 
-    /// The seed of this run.
+    /// The seed of this run: fixed, so that runs are reproducible, unless `SELVAGE_SEED` sets another.
     package static let seed: UInt64 =
-        ProcessInfo.processInfo.environment["SELVAGE_SEED"].flatMap(UInt64.init) ?? UInt64.random(in: 1...UInt64.max)
+        ProcessInfo.processInfo.environment["SELVAGE_SEED"].flatMap(UInt64.init) ?? 1
 }

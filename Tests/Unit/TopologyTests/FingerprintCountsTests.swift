@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct FingerprintCountsTests {
     @Test func `it counts as a dictionary does, also hashes that were made to clash`() {
-        for seed in UInt64(1)...20 {
+        for seed in 1...UInt64(scaled(20)) {
             var random = SeededRandom(seed: seed)
             var counts = FingerprintCounts()
             var model: [UInt64: Int] = [:]

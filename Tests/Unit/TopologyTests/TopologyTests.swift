@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 import TestSupport
 import Testing
 import Topology
@@ -121,9 +122,14 @@ extension PortTableTests {
             port.mac = MACAddress(bits: 0x0e01)
             topology.ports[port.path] = port
         }
-        let began = ContinuousClock.now
+        func cpuSeconds() -> Int {
+            var time = timespec()
+            clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+            return time.tv_sec
+        }
+        let began = cpuSeconds()
         #expect(topology.problems().count == count - 1)
-        // Each looked at against each took minutes.
-        #expect(ContinuousClock.now - began < .seconds(20))
+        // Comparing all pairs takes minutes. CPU time doesn't depend on the computer's load.
+        #expect(cpuSeconds() - began < 20)
     }
 }

@@ -11,7 +11,8 @@ import Wire
 /// Searches for frames that break the rule of ``FrameJudge``: random topologies, random frames, all hosts.
 /// `SELVAGE_FRAME_SCENES=5000` searches deeper.
 @Suite struct FrameSearchTests {
-    private static let scenes = ProcessInfo.processInfo.environment["SELVAGE_FRAME_SCENES"].flatMap { Int($0) } ?? 40
+    private static let scenes =
+        ProcessInfo.processInfo.environment["SELVAGE_FRAME_SCENES"].flatMap { Int($0) } ?? scaled(40)
     private static let packetsPerScene = 600
     private static let conversationsPerScene = 30
 
