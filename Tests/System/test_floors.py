@@ -6,7 +6,8 @@ from pytest import mark
 
 
 @mark.floors
-@mark.alone
+@mark.heavy
+@mark.exclusive("port-17500")
 @mark.needs("valgrind", "objcopy")
 @scripts(case("Floors/floors.py", SIMULATOR))
 def test_budgets(script):

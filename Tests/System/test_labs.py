@@ -68,14 +68,18 @@ def test_failover(script):
     script.run()
 
 
+@mark.heavy
+@scripts(case("Lab/qos.sh"), case("Lab/promises.sh"))
+def test_rate_limits(script):
+    script.run()
+
+
 @mark.alone
 @scripts(
     case("Lab/balance.sh"),
     case("Lab/flood.sh"),
     # All namespaces share the kernel's ICMP rate limit. Beside another lab's port scan, a closed UDP port looks open.
     case("Lab/health.sh"),
-    case("Lab/promises.sh"),
-    case("Lab/qos.sh"),
     case("Lab/restarts.sh"),
     case("Lab/storm.sh"),
     case("Lab/tracking.sh", COUNT=200_000, LOAD=2, name="tracking-million", marks=[mark.long]),
