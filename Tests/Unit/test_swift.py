@@ -15,15 +15,24 @@ FILTER = os.environ.get("SELVAGE_FILTER")
 FILTER_OPTIONS = ["--filter", FILTER] if FILTER else []
 DEPTH = by_depth({}, {"SELVAGE_FRAME_SCENES": 5000, "SELVAGE_TOPOLOGIES": 1000, "SELVAGE_REQUESTS": 100_000})
 SKIP = re.compile(r'^\S+ +((?:Test|Suite) .* skipped(?:\.|: ".*"))$', re.MULTILINE)
+GATEWAY_TESTS = r"^GatewayTests\."
+
+
+def run_tests(report, *options, prefix=()):
+    junit = RESULTS / f"{report}.xml"
+    return run(*prefix, UNIT_TESTS, "--testing-library", "swift-testing", "--xunit-output", junit, *options, **DEPTH)
 
 
 @mark.unit
 @mark.quick
 def test_all_targets(skipped_part):
-    # The datapath and gateway tests create network namespaces, which takes root in a user namespace at least.
-    as_root = ["unshare", *USER_NAMESPACE] if USER_NAMESPACE and not missing("namespaces") else []
-    output = run(*as_root, UNIT_TESTS, "--testing-library", "swift-testing", "--xunit-output", RESULTS / "swift.xml",
-                 *FILTER_OPTIONS, **DEPTH)
+    if USER_NAMESPACE and not FILTER and not missing("namespaces"):
+        # Tests create network namespaces as root of a user namespace. Routing daemons need real root, so the gateway
+        # tests run outside, where they skip those cases.
+        output = run_tests("swift", "--skip", GATEWAY_TESTS, prefix=["unshare", *USER_NAMESPACE])
+        output += run_tests("swift-gateway", "--filter", GATEWAY_TESTS)
+    else:
+        output = run_tests("swift", *FILTER_OPTIONS)
     assert re.search(r"Test run with [1-9]\d* tests? .*passed", output), "no test has run"
     for line in SKIP.findall(output):
         skipped_part(line)
