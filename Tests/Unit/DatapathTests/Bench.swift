@@ -12,7 +12,7 @@ import Wire
 /// The datapaths that the conformance suite tests: the userspace one, and the kernel's where its module is loaded.
 /// `SELVAGE_ENGINE=kernel` selects the kernel's alone, and fails without it.
 enum Engines {
-    static let canRun = getenv("SELVAGE_ENGINE") != nil || TestHost.allowsNetworkNamespaces
+    static let canRun = getenv("SELVAGE_ENGINE") != nil || TestEnvironment.allowsNetworkNamespaces
 
     static let all: [DatapathKind] = {
         if let wanted = getenv("SELVAGE_ENGINE"), let kind = DatapathKind(rawValue: String(cString: wanted)) {
@@ -93,7 +93,7 @@ final class Bench {
 
     /// The next frame out of a port that passes a filter; what the kernel itself chats is passed over.
     func receive(
-        from port: Int, _ note: String = "", within nanoseconds: UInt64 = TestHost.deadlineNanoseconds,
+        from port: Int, _ note: String = "", within nanoseconds: UInt64 = TestEnvironment.deadlineNanoseconds,
         where isWanted: ([UInt8]) -> Bool = { _ in true }
     ) throws -> [UInt8] {
         let deadline = monotonicNanoseconds() + nanoseconds
@@ -165,7 +165,7 @@ final class Bench {
 
     /// The next upcall that is not the kernel's own chatter.
     func upcall(_ note: String = "") throws -> RecordingHandler.Upcall {
-        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             let next = handler.upcalls.withLock { $0.isEmpty ? nil : $0.removeFirst() }
             if let next {

@@ -23,7 +23,7 @@ func udp(
 
 /// Waits until something is so.
 func wait(_ what: String, _ isSo: () throws -> Bool) throws {
-    let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+    let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
     while try !isSo() {
         try #require(monotonicNanoseconds() < deadline, "waited in vain for \(what)")
         usleep(1000)

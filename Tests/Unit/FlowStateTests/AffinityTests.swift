@@ -147,7 +147,7 @@ private func balanced(
                 balanced(client, 1, member: UInt64(number)), now: monotonicNanoseconds(), newEntries: &newEntries)
         }
         // A connection that nobody answered is not told to all; its client is.
-        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
         while writer.status.written < 3, monotonicNanoseconds() < deadline { usleep(1000) }
         writer.stop()
         let after = table()

@@ -41,7 +41,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     }
 
     private func until(_ condition: () -> Bool) -> Bool {
-        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             if condition() { return true }
             usleep(10_000)

@@ -77,7 +77,7 @@ private final class PortPair: Sendable {
     }
 
     func until(_ condition: () -> Bool) -> Bool {
-        let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
         while monotonicNanoseconds() < deadline {
             if condition() { return true }
             usleep(2000)

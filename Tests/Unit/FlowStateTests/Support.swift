@@ -144,7 +144,7 @@ func afterRestart(rows: UInt64, _ fill: (StateTable) -> Void) throws -> StateTab
     let before = table()
     let writer = try JournalWriter(before, path: directory + "/flowstate.db", say: { _ in })
     fill(before)
-    let deadline = monotonicNanoseconds() + TestHost.deadlineNanoseconds
+    let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
     while writer.status.written < rows, monotonicNanoseconds() < deadline { usleep(1000) }
     writer.stop()
     let after = table()

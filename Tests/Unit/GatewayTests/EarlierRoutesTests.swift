@@ -32,7 +32,7 @@ import Wire
                     say: { _ in })
             }
             defer { daemon.close() }
-            let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
+            let deadline = ContinuousClock.now + .seconds(TestEnvironment.deadlineSeconds)
             // It doubts before it starts anything.
             while !daemon.status().isRunning, .now < deadline { usleep(20_000) }
             #expect(daemon.status().isRunning)

@@ -121,7 +121,7 @@ import Wire
         }
         defer { daemon.close() }
         daemon.announce([try Prefix(parsing: "203.0.113.0/24"), try Prefix(parsing: "2001:db8::/32")])
-        let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
+        let deadline = ContinuousClock.now + .seconds(TestEnvironment.deadlineSeconds)
         var status = daemon.status()
         while status.peers.first?.state == "down" || !status.isRunning, .now < deadline {
             usleep(50_000)

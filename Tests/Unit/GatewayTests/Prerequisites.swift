@@ -7,7 +7,7 @@ import Testing
 
 extension Trait where Self == ConditionTrait {
     static var needsNamespaces: Self {
-        .enabled(if: TestHost.allowsNetworkNamespaces, "needs root with network namespaces")
+        .enabled(if: TestEnvironment.allowsNetworkNamespaces, "needs root with network namespaces")
     }
 
     static var needsRealRoot: Self {

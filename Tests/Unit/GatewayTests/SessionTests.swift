@@ -63,7 +63,7 @@ import Wire
 }
 
 private func eventually(_ condition: () -> Bool) -> Bool {
-    let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
+    let deadline = ContinuousClock.now + .seconds(TestEnvironment.deadlineSeconds)
     while !condition() {
         if .now > deadline { return false }
         usleep(20_000)

@@ -112,7 +112,7 @@ import Wire
             #expect(pid() == number)
             kill(process, SIGKILL)
             func waitUntil(_ condition: () -> Bool) {
-                let deadline = ContinuousClock.now + .seconds(TestHost.deadlineSeconds)
+                let deadline = ContinuousClock.now + .seconds(TestEnvironment.deadlineSeconds)
                 while !condition(), .now < deadline { usleep(20_000) }
             }
             waitUntil { second.status().failures == 1 && second.status().isRunning && pid() != number }

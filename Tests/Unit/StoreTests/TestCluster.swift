@@ -107,7 +107,7 @@ final class TestCluster: Sendable {
 
     /// Waits for a condition.
     func wait(
-        _ what: String, seconds: Int = TestHost.deadlineSeconds, _ location: SourceLocation = #_sourceLocation,
+        _ what: String, seconds: Int = TestEnvironment.deadlineSeconds, _ location: SourceLocation = #_sourceLocation,
         until condition: () async throws -> Bool
     ) async throws {
         // Only the pauses count: other tests may keep all threads of the pool for longer than the whole time.
@@ -151,7 +151,7 @@ final class TestCluster: Sendable {
 
 /// The production timeouts are too short for a busy computer.
 extension Replica {
-    private static let testTimeout = TimeAmount.seconds(Int64(TestHost.deadlineSeconds))
+    private static let testTimeout = TimeAmount.seconds(Int64(TestEnvironment.deadlineSeconds))
 
     func submit(_ operations: [Transaction.Operation]) async throws -> Outcome {
         try await submit(operations, timeout: Self.testTimeout)

@@ -3,7 +3,7 @@ import Foundation
 import Linux
 
 /// What the computer that runs the tests provides.
-package enum TestHost {
+package enum TestEnvironment {
     /// Root alone isn't enough: most containers deny network namespaces.
     package static let allowsNetworkNamespaces = geteuid() == 0 && (try? NetworkNamespace.make("a probe")) != nil
 
