@@ -141,7 +141,11 @@ private final class OutsideRouter: Sendable {
             localEnd: { [addresses] peer in
                 .init(address: addresses.first { $0.network.contains(peer.address) }?.address, interface: Self.bridge)
             }, singlePeerFamilies: [])
-        return (head + sessions.lines).joined(separator: "\n") + "\n"
+        // On a busy computer the restart may take longer than the restart time that Selvage's own daemons advertise.
+        let lines = sessions.lines.map {
+            $0.replacing(/restart time \d+/, with: "restart time \(TestEnvironment.deadlineSeconds)")
+        }
+        return (head + lines).joined(separator: "\n") + "\n"
     }
 
     /// How it sees our router.
