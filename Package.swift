@@ -47,6 +47,7 @@ let alone: [LinkerSetting] = [
 let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
 let deques = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let hashTrees = Target.Dependency.product(name: "HashTreeCollections", package: "swift-collections")
+let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
 let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
 let nioHTTP = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
@@ -79,7 +80,8 @@ let systemLayer: [Target] = [
     library("COpenSSL", "openssl", from: ["libssl-dev"]),
     library("CYAML", "yaml-0.1", from: ["libyaml-dev"]),
     target("System/Wire", []),
-    target("System/Linux", ["CLinux"]),
+    target("System/Log", ["Wire", logging], compact),
+    target("System/Linux", ["CLinux", "Log"]),
     target("System/Netlink", ["CLinux", "CNetlink", "Linux", "Wire"], compact),
     target("System/SQLite", ["CSQLite"]),
     target("System/TLS", ["COpenSSL", nioCore]),
@@ -101,22 +103,24 @@ let forwardingLayer: [Target] = [
     target("Forwarding/Encryption", ["COpenSSL", "Wire"]),
     target("Forwarding/Fabric", ["Topology", "Wire", hashTrees], inlined),
     target("Forwarding/FlowTables", ["Topology", "Wire"], inlined),
-    target("Forwarding/Datapath", ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Netlink", "Wire"]),
+    target(
+        "Forwarding/Datapath", ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Log", "Netlink", "Wire"]),
     target("Forwarding/Simulation", ["Fabric", "FlowTables", "Topology", "Wire", hashTrees]),
-    target("Forwarding/FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
+    target(
+        "Forwarding/FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire"]),
     target("Forwarding/Reachability", ["Fabric", "FlowTables", "Simulation", "Topology", "Wire"]),
     target("Forwarding/HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"], small),
     target(
         "Forwarding/Agent",
         [
-            "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Netlink",
+            "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Log", "Netlink",
             "Simulation", "Topology", "Wire", deques,
         ]),
     target("Forwarding/Names", ["Linux", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
     target(
         "Forwarding/Health",
         ["CLinux", "FlowTables", "Linux", "Netlink", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix]),
-    target("Forwarding/Gateway", ["CLinux", "Linux", "Netlink", "Topology", "Wire", hashTrees], small),
+    target("Forwarding/Gateway", ["CLinux", "Linux", "Log", "Netlink", "Topology", "Wire", hashTrees], small),
 ]
 
 /// The replicated log, the API and its client.
@@ -125,7 +129,9 @@ let clusterLayer: [Target] = [
     target("Cluster/Consensus", ["Wire"]),
     target(
         "Cluster/Store",
-        ["Consensus", "Fields", "Linux", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix], compact),
+        ["Consensus", "Fields", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix],
+        compact),
+    target("Cluster/Controllers", ["Linux", "Log", "Store"], compact),
     target("Cluster/Diagnosis", ["Fields", "Wire"], small),
     target("Cluster/Answers", ["Fields", "Reachability", "Topology", "Wire"], small),
     target(
@@ -143,14 +149,14 @@ let clusterLayer: [Target] = [
     target(
         "Cluster/Endpoints",
         [
-            "Answers", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Reachability", "Store", "TLS", "Topology",
-            "Wire", nioCore, nioHTTP,
+            "Answers", "Fields", "HTTP", "Linux", "Log", "Machines", "Manifest", "Reachability", "Store", "TLS",
+            "Topology", "Wire", nioCore, nioHTTP,
         ], compact),
     target(
         "Cluster/API",
         [
             "Agent", "Answers", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric",
-            "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Machines", "Manifest",
+            "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Log", "Machines", "Manifest",
             "Netlink", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
         ], small),
 ]
@@ -180,10 +186,11 @@ let programLayer: [Target] = [
     target(
         "Program/Node",
         [
-            "API", "Agent", "Answers", "CLinux", "Consensus", "Datapath", "Diagnosis", "Docker", "Doctor", "Encryption",
-            "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway", "Gossip", "Health",
-            "HostSide", "HostStack", "Linux", "Machines", "Names", "Netlink", "Neutron", "OpenStack", "Reachability",
-            "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology", "Wire", hashTrees, nioCore,
+            "API", "Agent", "Answers", "CLinux", "Consensus", "Controllers", "Datapath", "Diagnosis", "Docker",
+            "Doctor", "Encryption", "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway",
+            "Gossip", "Health", "HostSide", "HostStack", "Linux", "Log", "Machines", "Names", "Netlink", "Neutron",
+            "OpenStack", "Reachability", "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology", "Wire",
+            hashTrees, nioCore,
         ], small),
     target(
         "Program/Lab",
@@ -195,13 +202,14 @@ let programLayer: [Target] = [
         "Program/Command",
         [
             "Answers", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Endpoints", "Fields", "Founding",
-            "Gateway", "HTTP", "Lab", "Linux", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS",
+            "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS",
             "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .executableTarget(
         name: "selvage",
         dependencies: [
-            "Command", "Datapath", "Founding", "Gateway", "Linux", "Manifest", "Node", "Runtimes", "Store",
+            "Answers", "Command", "Datapath", "Founding", "Gateway", "Linux", "Log", "Manifest", "Node", "Runtimes",
+            "Store",
             argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone),
@@ -220,7 +228,7 @@ let unitTests: [Target] = [
         "Endpoints",
         [
             "API", "Answers", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron",
-            "OpenStack", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            "OpenStack", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
         ]),
     tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
     tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),
@@ -228,6 +236,7 @@ let unitTests: [Target] = [
     tests("HTTP", ["TLS", nioCore, nioEmbedded, nioHTTP]),
     tests("Health", ["FlowTables", "Topology"]),
     tests("HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"]),
+    tests("Log", ["Wire"]),
     tests("Machines", ["Fields", "Topology", "Wire"]),
     tests("Manifest", ["Fields", "Topology", "Wire"]),
     tests("Names", ["Fabric", "Simulation", "Topology", "Wire"]),
@@ -235,8 +244,8 @@ let unitTests: [Target] = [
     tests(
         "Node",
         [
-            "Agent", "Consensus", "Endpoints", "FlowState", "Founding", "Gossip", "Linux", "Simulation", "Store", "TLS",
-            "Topology", "Wire",
+            "API", "Agent", "Consensus", "Controllers", "Endpoints", "FlowState", "Founding", "Gossip", "Linux",
+            "Manifest", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire",
         ]),
     tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Simulation", ["Fabric", "FlowTables", "Manifest", "Topology", "Wire"]),
@@ -248,9 +257,12 @@ let unitTests: [Target] = [
 
 let testTools: [Target] = [
     .target(
-        name: "TestSupport", dependencies: ["FlowTables", "Linux", "Manifest", "Topology", "Wire"],
+        name: "TestSupport", dependencies: ["FlowTables", "Linux", "Log", "Manifest", "Topology", "Wire"],
         path: "Tests/Unit/TestSupport",
         swiftSettings: strict),
+    .target(
+        name: "ReplicaSupport", dependencies: ["Consensus", "Store", "TLS", "Topology", "Wire", nioCore],
+        path: "Tests/Unit/ReplicaSupport", swiftSettings: small),
     // Whole clusters of pure parts in one process, with time, network and disks that a seed makes up.
     .target(
         name: "ClusterSimulation",
@@ -285,6 +297,7 @@ let package = Package(
     dependencies: [
         .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", exact: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
         .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
     ],
     targets: layers.flatMap { $0 } + unitTests + testTools

@@ -8,12 +8,12 @@ import Machines
 import NIOCore
 import NIOEmbedded
 import Neutron
-import Node
 import TLS
 import Topology
 import Wire
 
 @testable import API
+@testable import Node
 @testable import Store
 
 /// What nodes, clients and disks give each other.
@@ -58,7 +58,13 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
                 _ = TopologyObject(key, from: value, Reading(dialect), in: Topology()).value(Style(dialect))
             }
         }
-    default: _ = try? EntryCodec.decodeMembers(bytes)
+    default:
+        _ = try? EntryCodec.decodeMembers(bytes)
+        _ = try? PeerCalls.awaitRevision.request.decode(bytes)
+        _ = try? PeerCalls.digests.response.decode(bytes)
+        _ = try? PeerCalls.compareState.request.decode(bytes)
+        _ = try? PeerCalls.exposure.response.decode(bytes)
+        _ = try? PeerCalls.encryptionObstacle.request.decode(bytes)
     }
 }
 

@@ -77,7 +77,7 @@ struct ClusterEndpoints {
             answers: [.init(status: 204, text: "Deleted.")], problems: [404, 503]
         ) { [node] call in
             try await node.submit([.deleteToken(call.part("id"))], by: call.caller)
-            node.log("token \(call.part("id")) was deleted by \(call.caller.author)")
+            call.caller.audit("token \(call.part("id")) was deleted")
             return .empty
         }
     }
@@ -126,7 +126,7 @@ struct ClusterEndpoints {
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in
             try await node.rotateAuthority(days: try call.number("days", 0...90), by: call.caller)
-            node.log("a rotation of the authority was started by \(call.caller.author)")
+            call.caller.audit("a rotation of the authority was started")
             return .empty
         }
     }

@@ -50,7 +50,7 @@ struct CredentialEndpoints {
             let state = node.replica.state
             let revoked = state.clients[record.serial] ?? record
             let name = revoked.name.isEmpty ? "" : revoked.name + " "
-            node.log("certificate \(name)with serial \(record.serial) was revoked by \(call.caller.author)")
+            call.caller.audit("certificate \(name)with serial \(record.serial) was revoked")
             return try .json(ClientAnswer(revoked, state))
         }
     }
@@ -151,7 +151,7 @@ struct CredentialEndpoints {
                 expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)
             let exists = try await node.state(for: call).keys[key.name] != nil
             try await node.submit([.putKey(key)], by: call.caller)
-            node.log("key \(key.name) (\(role)) was \(exists ? "replaced" : "created") by \(call.caller.author)")
+            call.caller.audit("key \(key.name) (\(role)) was \(exists ? "replaced" : "created")")
             let text = AccessKeys.text(name: key.name, secret: secret)
             var answer = Self.answer(key, text)
             answer.createdBy = node.replica.withState { $0.keys[key.name]?.createdBy }
@@ -167,7 +167,7 @@ struct CredentialEndpoints {
             answers: [.init(status: 204, text: "Deleted.")], problems: [404, 503]
         ) { [node] call in
             try await node.submit([.deleteKey(call.part("name"))], by: call.caller)
-            node.log("key \(call.part("name")) was deleted by \(call.caller.author)")
+            call.caller.audit("key \(call.part("name")) was deleted")
             return .empty
         }
     }

@@ -54,7 +54,7 @@ struct InterfaceEndpoints {
             let request = try InterfaceRequest(checking: call.json, as: place.interface).fitted(
                 toFormat: node.replica.state.format)
             if request.keep == 0 {
-                await node.hostThread.run {
+                try await node.hostThread.run {
                     _ = DroppedErrors.unlessGone("an interface isn't marked, so its port is collected") {
                         try RouteNetlink().setAlias(place.interface, PortCollector.alias)
                     }

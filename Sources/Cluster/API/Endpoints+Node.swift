@@ -5,6 +5,7 @@ import Endpoints
 import Fields
 import FoundationEssentials
 import HTTP
+import Log
 import NIOCore
 import Store
 import Topology
@@ -14,7 +15,8 @@ struct NodeEndpoints {
     let node: any NodeInterface
 
     var all: [Endpoint] {
-        [health, ready, metrics, trace, release, examination] + Questions.plain.map { $0.endpoint(of: node) }
+        [health, ready, metrics, trace, release, examination, logLevel, setLogLevel]
+            + Questions.plain.map { $0.endpoint(of: node) }
     }
 
     private var health: Endpoint {
@@ -78,6 +80,41 @@ struct NodeEndpoints {
             }
             let wasClosed = try await node.release(interface, on: call.query["host"] ?? node.name)
             return .json(["wasClosed": .boolean(wasClosed)] as Value)
+        }
+    }
+
+    private static var logLevelSchema: Schema {
+        .object([
+            .init(
+                "level", .string(values: LogLevel.allCases.map(\.rawValue)), required: true,
+                "The lowest level that is logged.")
+        ])
+    }
+
+    private var logLevel: Endpoint {
+        Endpoint(
+            method: .get, path: "/v1/node/log-level", id: "node-log-level", tag: "node",
+            summary: "The log level of a node.", access: .operator,
+            parameters: [.query("host", .string(), "The node's host. Default: this node's.")],
+            answers: [.init(status: 200, text: "The level.", schema: Self.logLevelSchema)], problems: [404, 502, 503]
+        ) { [node] call in
+            try .json(["level": try await node.logLevel(of: call.query["host"] ?? node.name, settingTo: nil)])
+        }
+    }
+
+    private var setLogLevel: Endpoint {
+        Endpoint(
+            method: .put, path: logLevel.path, id: "set-node-log-level", tag: "node",
+            summary: "Change the log level of a node until it restarts.", access: .operator,
+            parameters: logLevel.parameters,
+            body: .init(type: "application/json", schema: Self.logLevelSchema), answers: logLevel.answers,
+            problems: [400, 404, 502, 503]
+        ) { [node] call in
+            let host = call.query["host"] ?? node.name
+            let request: [String: LogLevel] = try call.decode()
+            let level = try await node.logLevel(of: host, settingTo: request["level"])
+            call.caller.audit("the log level of \(host) was set to \(level)")
+            return try .json(["level": level])
         }
     }
 

@@ -4,6 +4,7 @@ import Diagnosis
 import Endpoints
 import Fields
 import Linux
+import Log
 import Store
 import Topology
 
@@ -33,8 +34,8 @@ package protocol NodeInterface: ReplicatedNode {
     /// Gives a closed interface back to its host. Returns false if it wasn't closed.
     func release(_ interface: String, on host: String) async throws -> Bool
 
-    /// Writes a line to the node's log.
-    func log(_ line: String)
+    /// Returns the log level of a host's node, after setting it if `level` is given.
+    func logLevel(of host: String, settingTo level: LogLevel?) async throws -> LogLevel
 
     func makeToken(_ request: TokenRequest, by caller: Caller) async throws -> TokenAnswer
     func join(_ request: JoinRequest, by caller: Caller) async throws -> JoinAnswer

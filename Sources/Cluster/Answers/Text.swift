@@ -10,6 +10,11 @@ package func rfc3339(_ seconds: Int64) -> String {
     return "\(time.year)-\(two(time.month))-\(two(time.day))T\(time.clock)Z"
 }
 
+/// The same with milliseconds.
+package func rfc3339(milliseconds: UInt64) -> String {
+    "\(rfc3339(Int64(milliseconds / 1000)).dropLast()).\(String(1000 + milliseconds % 1000).dropFirst())Z"
+}
+
 private func two(_ number: Int64) -> String { number < 10 ? "0\(number)" : "\(number)" }
 
 /// A point in time in the Gregorian calendar, UTC.

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Linux
 import Machines
 import Store
 import Topology
@@ -65,6 +66,8 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
                 error.kind == .invalid ? .invalid : error.kind == .notFound ? .notFound : .refused
             self.init(failure, [error.problem])
             type = error.kind.rawValue
+        case ThreadUnavailable.full: self.init(503, "busy", "Too many requests at once", "\(error)")
+        case ThreadUnavailable.finished: self.init(StoreRefusal.stopped("it is shutting down"))
         case let error as StoreRefusal:
             switch error {
             case .noQuorum: self.init(503, "no-quorum", "The cluster can't agree", error.description)

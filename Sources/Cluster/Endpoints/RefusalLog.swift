@@ -1,18 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-import Linux
+import Log
 import Store
-import Synchronization
 
-/// Logs and counts the requests that the API refuses with 401 or 403, and failed handshakes, within a ``LogBudget``.
-package final class RefusalLog: Sendable {
-    private let budget = Mutex(LogBudget())
-    private let total = Atomic<UInt64>(0)
-    private let log: @Sendable (String) -> Void
+/// Logs and counts the requests that the API refuses with 401 or 403, and failed handshakes.
+package struct RefusalLog: Sendable {
+    private let log = RateLimitedLogger(Log.api)
 
-    package init(log: @escaping @Sendable (String) -> Void) { self.log = log }
+    package init() {}
 
     /// All refusals, logged or not.
-    package var count: UInt64 { total.load(ordering: .relaxed) }
+    package var count: UInt64 { log.count }
 
     /// Notes a failed request, if it failed for its caller's identity or rights.
     ///
@@ -25,12 +22,8 @@ package final class RefusalLog: Sendable {
     }
 
     func note(from origin: String?, _ text: String) {
-        total.add(1, ordering: .relaxed)
         let source = origin ?? "an unknown address"
-        let now = monotonicNanoseconds()
-        guard let line = budget.withLock({ $0.line("API refused \(source): \(text)", from: source, now: now) }) else {
-            return
-        }
-        log("warning: " + line)
+        let line = printable("API refused \(source): \(text)", limit: RateLimitedLogger.maxMessageBytes)
+        log.warning("\(line)", key: source, metadata: ["source": "\(source)"])
     }
 }

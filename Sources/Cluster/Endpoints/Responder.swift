@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import HTTP
+import Log
 import Manifest
 import NIOCore
 import NIOHTTP1
@@ -20,7 +21,7 @@ package final class APIResponder: Responder {
     private let foreign: @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?
     private let identify: @Sendable (Credential) throws(APIError) -> Caller
     private let onCertificate: @Sendable (Certificate) -> Void
-    fileprivate let refusals: RefusalLog
+    fileprivate let refusals: RefusalLog?
 
     /// - Parameters:
     ///   - foreign: finds the endpoint for a path that none of `endpoints` has.
@@ -28,7 +29,7 @@ package final class APIResponder: Responder {
     package init(
         _ endpoints: [Endpoint], foreign: @escaping @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?,
         onCertificate: @escaping @Sendable (Certificate) -> Void = { _ in },
-        refusals: RefusalLog = RefusalLog { _ in },
+        refusals: RefusalLog? = nil,
         identify: @escaping @Sendable (Credential) throws(APIError) -> Caller
     ) {
         routes = endpoints.map(SharedEndpoint.init)
@@ -45,7 +46,7 @@ package final class APIResponder: Responder {
     }
 
     package func handshakeFailed(_ client: HTTPClient, _ error: TLSError) {
-        refusals.note(from: client.origin, "the handshake failed: \(error)")
+        refusals?.note(from: client.origin, "the handshake failed: \(error)")
     }
 
     package func reply(to fault: RequestFault) -> Reply {
@@ -113,9 +114,10 @@ package final class APIResponder: Responder {
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }
-        return AcceptedRequest(route, call, type: head.headers.first(name: "content-type")) {
+        return AcceptedRequest(route, call, line: (method, target.path), type: head.headers.first(name: "content-type"))
+        {
             [refusals, uri = head.uri] status, reason in
-            refusals.note(status, reason, of: credential, from: origin, request: "\(method) \(uri)")
+            refusals?.note(status, reason, of: credential, from: origin, request: "\(method) \(uri)")
         }
     }
 }
@@ -139,7 +141,7 @@ private final class Gate: RequestGate {
         // In constant time: behind a proxy, the last key may be that of another client.
         if !isSame(field, last.authorization) { last = (field, Credential(authorization: field, client)) }
         do { return .accepted(try responder.accept(head, last.credential, from: client.origin)) } catch {
-            responder.refusals.note(
+            responder.refusals?.note(
                 error.status, error.detail, of: last.credential, from: client.origin,
                 request: "\(head.method.rawValue) \(head.uri)")
             return .refused(.error(error))
@@ -163,6 +165,7 @@ private final class SharedEndpoint: Sendable {
 private final class AcceptedRequest: PendingRequest {
     private let route: SharedEndpoint
     private let call: Call
+    private let line: (method: String, path: String)
     private let type: String?
     /// Gets the status and reason of a failure.
     private let onFailure: @Sendable (Int, String) -> Void
@@ -170,8 +173,10 @@ private final class AcceptedRequest: PendingRequest {
     let bodyLimit: Int
 
     fileprivate init(
-        _ route: SharedEndpoint, _ call: Call, type: String?, onFailure: @escaping @Sendable (Int, String) -> Void
+        _ route: SharedEndpoint, _ call: Call, line: (method: String, path: String), type: String?,
+        onFailure: @escaping @Sendable (Int, String) -> Void
     ) {
+        self.line = line
         self.onFailure = onFailure
         (self.route, self.call, self.type) = (route, call, type)
         let limit = route.endpoint.access == .open ? APIResponder.openBodyLimit : APIResponder.bodyLimit
@@ -193,6 +198,18 @@ private final class AcceptedRequest: PendingRequest {
     }
 
     func answer(_ body: ByteBuffer) async -> Reply {
+        let reply = await handle(body)
+        // Neither query nor body, which may contain secrets.
+        Log.api.debug(
+            "request handled",
+            metadata: [
+                "method": "\(line.method)", "path": "\(line.path.prefix(200))", "status": "\(reply.status)",
+                "caller": "\(owner ?? "anonymous")",
+            ])
+        return reply
+    }
+
+    private func handle(_ body: ByteBuffer) async -> Reply {
         do {
             let reply = try await route.endpoint.handle(try completed(with: body))
             // Foreign protocols make their own errors.

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import Log
 import Synchronization
+import Wire
 
 /// The current alarms of a node. Any thread may use it, and it never waits for a disk or another node.
 package final class AlarmBoard: Sendable {
@@ -8,10 +10,10 @@ package final class AlarmBoard: Sendable {
 
     /// By kind and subject.
     private let alarms = Mutex<[Alarm.Kind: [String: Alarm]]>([:])
-    private let log: @Sendable (String) -> Void
+    private let log: Logger
 
     /// - Parameter log: receives a line when an alarm begins, ends, or changes in more than its figures.
-    package init(log: @escaping @Sendable (String) -> Void) { self.log = log }
+    package init(log: Logger = Log.alarm) { self.log = log }
 
     /// In the order of kinds, then of subjects.
     package var all: [Alarm] {
@@ -40,23 +42,31 @@ package final class AlarmBoard: Sendable {
     package func set(_ kind: Alarm.Kind, _ alarm: Alarm?) { set(kind, alarm.map { [$0] } ?? []) }
 
     private func change(_ kind: Alarm.Kind, _ edit: (inout [String: Alarm]) -> Void) {
-        let lines = alarms.withLock { alarms in
+        let (old, new) = alarms.withLock { alarms in
             let old = alarms[kind] ?? [:]
             var new = old
             edit(&new)
             for subject in new.keys.sorted().dropFirst(Self.mostOfKind) { new[subject] = nil }
             alarms[kind] = new
-            return Self.lines(from: old, to: new)
+            return (old, new)
         }
-        for line in lines { log(line) }
+        guard old != new else { return }
+        for subject in Set(old.keys).union(new.keys).sorted() {
+            var fields: Logger.Metadata = ["kind": "\(kind.rawValue)"]
+            if !subject.isEmpty { fields["subject"] = "\(subject)" }
+            if let alarm = new[subject] {
+                if Self.words(of: alarm) == old[subject].map(Self.words) { continue }
+                log.log(level: kind.isClusterAlarm ? .error : .warning, "\(alarm.text)", metadata: fields)
+            } else if let alarm = old[subject] {
+                log.info("cleared: \(alarm.cause)", metadata: fields)
+            }
+        }
     }
 
-    private static func lines(from old: [String: Alarm], to new: [String: Alarm]) -> [String] {
-        guard old != new else { return [] }
-        func words(_ alarm: Alarm?) -> String? { alarm?.text.filter { !$0.isNumber } }
-        let ended = old.values.filter { new[$0.subject] == nil }
-        let begun = new.values.filter { words($0) != words(old[$0.subject]) }
-        return ended.map { "no longer so: \($0.cause)" }.sorted()
-            + begun.map { "\($0.kind.isClusterAlarm ? "alarm" : "warning"): \($0.text)" }.sorted()
+    /// The text without counts and times, which change with every check. Names and addresses keep their digits.
+    private static func words(of alarm: Alarm) -> [Substring] {
+        alarm.text.split(whereSeparator: " (),;".contains).filter { word in
+            word.first?.isNumber != true || IPAddress(String(word.last == ":" ? word.dropLast() : word)) != nil
+        }
     }
 }

@@ -2,6 +2,7 @@
 import Datapath
 import Fabric
 import Linux
+import Log
 import Synchronization
 import Topology
 import Wire
@@ -72,17 +73,19 @@ extension Agent {
         }
         for (path, number) in leaving {
             removePort(number)
+            Log.ports.debug(
+                "port unbound", metadata: path.logFields(["interface": "\(control.interfaces[path] ?? "")"]))
             control.numbers[path] = nil
             control.interfaces[path] = nil
             changed.append(path)
         }
-        for path in paths where wanted[path] == nil { control.problems[path] = refused[path] }
+        for path in paths where wanted[path] == nil { setProblem(refused[path], of: path, &control) }
         var coming: [(path: PortPath, interface: String)] = []
         for (path, interface) in wanted where control.numbers[path] == nil {
             if interfaceExists(interface) {
                 coming.append((path, interface))
             } else {
-                control.problems[path] = "interface \(interface) does not exist"
+                setProblem("interface \(interface) does not exist", of: path, &control)
             }
         }
         // If the datapath runs out of ports, machines get theirs before health checks do.
@@ -102,12 +105,18 @@ extension Agent {
                 control.interfaces[port.path] = port.interface
                 control.problems[port.path] = nil
                 changed.append(port.path)
+                Log.ports.debug("port bound", metadata: port.path.logFields(["interface": "\(port.interface)"]))
                 bound.append((port.interface, port.path.description, datapath.isGuarded(number)))
-            case .failure(let error): control.problems[port.path] = "\(error)"
+            case .failure(let error): setProblem("\(error)", of: port.path, &control)
             }
         }
         control.boundary.bind(bound)
         return changed
+    }
+
+    private func setProblem(_ problem: String?, of path: PortPath, _ control: inout Control) {
+        guard exchange(&control.problems[path], with: problem) != problem, let problem else { return }
+        Log.ports.debug("port not bound", metadata: path.logFields(["reason": "\(problem)"]))
     }
 
     private func isElsewhere(_ path: PortPath, _ topology: Topology) -> Bool {

@@ -6,6 +6,7 @@ import FlowTables
 import Gossip
 import HostStack
 import Linux
+import Log
 import Netlink
 import Simulation
 import Synchronization
@@ -98,15 +99,13 @@ package final class Agent: Sendable {
     ///   - onPortsWanted: called when ``takePortDemand()`` has new demands; on any thread.
     ///   - onMachines: called when ``machines`` has MACs to take; on packet threads, so it must not block.
     ///   - onDetours: called when the detours of ``reach()`` change; on any thread.
-    ///   - say: receives log lines for operators.
     /// - Throws: ``SystemError`` if no thread can be started.
     package init(
         host: String, datapath: any Datapath, boundary: HostBoundary, encryptedPort: UInt16,
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (ForwardedQuestion) -> Void = { _ in },
         onPortsWanted: @escaping @Sendable () -> Void = {}, onMachines: @escaping @Sendable () -> Void = {},
-        onDetours: @escaping @Sendable () -> Void = {},
-        say: @escaping @Sendable (String) -> Void = { _ in }
+        onDetours: @escaping @Sendable () -> Void = {}
     ) throws {
         self.host = host
         self.onPortsWanted = onPortsWanted
@@ -131,7 +130,10 @@ package final class Agent: Sendable {
                 if news.isLatest { state.setUnreachable(Set(news.dead.map(Tag.host))) }
                 let tags = news.changed.map { Tag.path(host: .host($0)) } + news.rerouted.map(Tag.host)
                 announcer.broadcast(.invalidate(Set(tags)))
-                for line in news.lines { say(line) }
+                for line in news.lines {
+                    Log.tunnels.log(
+                        level: line.isUp ? .info : .warning, "\(line.text)", metadata: ["peer": "\(line.host)"])
+                }
                 if news.hasDetours { onDetours() }
             })
     }

@@ -76,7 +76,7 @@ package final class PathProber: Sendable {
         /// Whether the detours to hosts changed.
         var hasDetours = false
         /// Log lines for operators.
-        var lines: [String] = []
+        var lines: [(host: String, isUp: Bool, text: String)] = []
     }
 
     init(
@@ -203,13 +203,13 @@ package final class PathProber: Sendable {
                 state.targets.values.filter({ $0.host == host && $0.carries }).count > 1
             else { continue }
             let way = "the tunnel to \(host) by \(path.end.local)"
-            news.lines.append(
-                down.contains(path) ? "warning: \(way) does not work: another one carries all" : "\(way) works")
+            let isUp = !down.contains(path)
+            news.lines.append((host, isUp, isUp ? "\(way) works" : "\(way) does not work: another one carries all"))
         }
         for host in news.changed.sorted() {
+            let isUp = !choice.dead.contains(host)
             news.lines.append(
-                choice.dead.contains(host)
-                    ? "warning: \(host) does not answer through its tunnel" : "the tunnel to \(host) works")
+                (host, isUp, isUp ? "the tunnel to \(host) works" : "\(host) does not answer through its tunnel"))
         }
         (state.choice, state.down) = (choice, down)
         avoided.set(choice.avoided)

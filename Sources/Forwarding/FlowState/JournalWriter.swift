@@ -2,6 +2,7 @@
 import Foundation
 import Gossip
 import Linux
+import Log
 import SQLite
 import Synchronization
 import Wire
@@ -63,7 +64,7 @@ package final class JournalWriter: Sendable {
     private let state = Mutex(JournalStatus())
     private let isStopping = Atomic<Bool>(false)
     private let ended = BlockingPromise<Bool>()
-    private let say: @Sendable (String) -> Void
+    private let log: Logger
     private let onProblem: @Sendable (String?) -> Void
     private let busyTimeoutMilliseconds: Int32
     /// Pauses between two attempts to write a journal that has failed.
@@ -82,13 +83,13 @@ package final class JournalWriter: Sendable {
     ///   - onProblem: receives each change of ``JournalStatus/problem``.
     package init(
         _ table: StateTable, path: String, busyTimeoutMilliseconds: Int32 = Database.busyTimeoutMilliseconds,
-        say: @escaping @Sendable (String) -> Void, onProblem: @escaping @Sendable (String?) -> Void = { _ in }
+        log: Logger = Log.flowState, onProblem: @escaping @Sendable (String?) -> Void = { _ in }
     ) throws {
         self.onProblem = onProblem
         self.table = table
         self.path = path
         self.busyTimeoutMilliseconds = busyTimeoutMilliseconds
-        self.say = say
+        self.log = log
         let ready = BlockingPromise<Bool>()
         _ = try NamedThread("sel-journal") { [self] in
             keep(ready)
@@ -129,7 +130,7 @@ package final class JournalWriter: Sendable {
         while true {
             do throws(SQLiteError) { return try load() } catch {
                 if error.isBusy, attempt < JournalWriter.attempts {
-                    if attempt == 1 { say("warning: flow state: another program has \(path) locked: waiting for it") }
+                    if attempt == 1 { log.warning("another program has \(path) locked: waiting for it") }
                     attempt += 1
                 } else if error.isCorrupt, !isSetAside {
                     isSetAside = true
@@ -146,7 +147,7 @@ package final class JournalWriter: Sendable {
     /// Renames a damaged file and its write-ahead log, to keep them for analysis. Other nodes have the rows.
     private func setAside(_ error: SQLiteError) {
         let aside = "\(path).\(wallSeconds()).corrupt"
-        say("warning: flow state: \(error.description): set aside as \(aside); other nodes tell what it held")
+        log.warning("\(error.description): set aside as \(aside); other nodes tell what it held")
         rename(path, aside)
         // SQLite finds the log by the database's name.
         rename(path + "-wal", aside + "-wal")
@@ -214,7 +215,7 @@ package final class JournalWriter: Sendable {
             } catch {
                 guard error.isBusy, !isLast else { return error }
                 if !isWaiting {
-                    say("warning: flow state: another program has \(path) locked: rows wait until it is done")
+                    log.warning("another program has \(path) locked: rows wait until it is done")
                 }
                 isWaiting = true
             }
@@ -231,7 +232,7 @@ package final class JournalWriter: Sendable {
         table.setJournal(nil)
         _ = inbox.take()
         guard state.withLock({ exchange(&$0.problem, with: error.summary) }) == nil else { return }
-        say("warning: flow state: \(error.summary): the journal is off until it can be written again")
+        log.warning("\(error.summary): the journal is off until it can be written again")
         onProblem(error.summary)
     }
 
@@ -254,7 +255,7 @@ package final class JournalWriter: Sendable {
         guard access(path, F_OK) == 0 else { return }
         let now = monotonicNanoseconds()
         do throws(SQLiteError) { try restore(Journal(path: path, now: now, isReadOnly: true), now: now) } catch {
-            say("warning: flow state: \(error.summary): the rows of the earlier run come from other nodes")
+            log.warning("\(error.summary): the rows of the earlier run come from other nodes")
         }
     }
 
@@ -265,14 +266,14 @@ package final class JournalWriter: Sendable {
             if !table.restore(rows, age: age, now: now) { damaged += 1 }
         }
         if damaged > 0 {
-            say("warning: flow state: \(damaged) records of \(path) can't be read; other nodes have them")
+            log.warning("\(damaged) records of \(path) can't be read; other nodes have them")
         }
         let seconds = Double(monotonicNanoseconds() - now) / 1e9
         state.withLock { state in
             state.loaded = count
             state.loadSeconds = seconds
         }
-        if count > 0 { say("flow state: read \(count) rows of an earlier run in \(Int(seconds * 1000)) ms") }
+        if count > 0 { log.info("read \(count) rows of an earlier run in \(Int(seconds * 1000)) ms") }
     }
 
     /// Rows to be written and the end of each. They stay here while the file is locked.

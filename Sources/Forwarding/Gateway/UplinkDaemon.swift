@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Log
 import Topology
 import Wire
 
@@ -22,17 +23,19 @@ package final class UplinkDaemon: Sendable {
     ///   - relaysShutdown: whether neighbors are notified if this process is killed (``GracefulShutdownRelay``).
     ///   - known: routes of an earlier daemon. They are reported as stale, and later withdrawn unless learned again.
     ///   - report: called on the daemon's thread.
-    ///   - say: receives messages for operators.
     package init(
         _ plan: UplinkPlan, directory: String, relaysShutdown: Bool = false, known: @escaping Known = { [:] },
-        report: @escaping Report, say: @escaping @Sendable (String) -> Void
+        report: @escaping Report
     ) throws {
         try makeDirectory(directory)
         files = "\(try realPath(directory))/\(plan.path.daemonInterface)"
-        thread = try DaemonThread(UplinkRun.Orders(plan: plan)) { say("warning: uplink \(plan.path): \($0)") }
+        thread = try DaemonThread(UplinkRun.Orders(plan: plan)) {
+            Log.gateway.warning(
+                "uplink: \($0)", metadata: ["tenant": "\(plan.path.device.tenant)", "port": "\(plan.path)"])
+        }
         try thread.start("sel-uplink") { [files] thread in
             var run = UplinkRun(
-                plan, files: files, relaysShutdown: relaysShutdown, known: known, report: report, say: say)
+                plan, files: files, relaysShutdown: relaysShutdown, known: known, report: report)
             run.serve(thread)
         }
     }

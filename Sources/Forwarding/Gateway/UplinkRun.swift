@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Log
 import Netlink
 import Topology
 import Wire
@@ -22,7 +23,6 @@ struct UplinkRun {
     private let files: String
     private let known: UplinkDaemon.Known
     private let report: UplinkDaemon.Report
-    private let say: @Sendable (String) -> Void
 
     private var namespace: DaemonNamespace?
     private var log: DaemonLog?
@@ -56,7 +56,7 @@ struct UplinkRun {
 
     init(
         _ plan: UplinkPlan, files: String, relaysShutdown: Bool, known: @escaping UplinkDaemon.Known,
-        report: @escaping UplinkDaemon.Report, say: @escaping @Sendable (String) -> Void
+        report: @escaping UplinkDaemon.Report
     ) {
         path = plan.path
         // The interfaces stay the same: a plan with another interface gets a new ``UplinkDaemon``.
@@ -65,7 +65,6 @@ struct UplinkRun {
         self.files = files
         self.known = known
         self.report = report
-        self.say = say
         nextFullReport = monotonicNanoseconds() + Self.grace
     }
 
@@ -133,7 +132,9 @@ struct UplinkRun {
         if orders.hasCarrier != hasCarrier {
             try namespace.setCarrier(orders.hasCarrier)
             hasCarrier = orders.hasCarrier
-            say(hasCarrier ? "uplink \(path) has a carrier again" : "warning: uplink \(path) has no carrier")
+            Log.gateway.log(
+                level: hasCarrier ? .info : .warning, "uplink carrier \(hasCarrier ? "restored" : "lost")",
+                metadata: ["tenant": "\(path.device.tenant)", "port": "\(path)"])
         }
         try announce(orders.announced, namespace)
         if configured != orders.plan, now >= configures { try configure(orders.plan, now) }
@@ -158,7 +159,9 @@ struct UplinkRun {
         isRecovering = true
         supervisor.ended(now: now)
         leftRoutesExpiry = leftRoutesExpiry ?? now + Self.grace
-        say("warning: the routing daemon of \(path) ended with status \(status), and is started again")
+        Log.gateway.warning(
+            "the routing daemon exited with status \(status): restarting it",
+            metadata: ["tenant": "\(path.device.tenant)", "port": "\(path)"])
     }
 
     /// Waits for new orders, changed routes, or the next deadline.

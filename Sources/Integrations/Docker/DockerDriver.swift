@@ -61,7 +61,7 @@ package struct DockerDriver: Sendable {
         case "NetworkDriver.RevokeExternalConnectivity": try await unpublish(veth)
         case "NetworkDriver.DeleteEndpoint":
             Self.unpublished.withLock { $0[veth.name] = nil }
-            await node.hostThread.run { veth.remove() }
+            try await node.hostThread.run { veth.remove() }
         case "IpamDriver.ReleasePool", "NetworkDriver.DeleteNetwork", "NetworkDriver.Leave",
             "NetworkDriver.DiscoverNew", "NetworkDriver.DiscoverDelete":
             break

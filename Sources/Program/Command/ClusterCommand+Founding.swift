@@ -6,6 +6,8 @@ import Foundation
 import Founding
 import Gateway
 import Glibc
+import Linux
+import Log
 import Manifest
 import Netlink
 import Topology
@@ -193,13 +195,16 @@ extension ClusterCommand {
             let plan = try ManifestReader.readUnderlay(text, file: file)
             try directory.create()
             do {
-                let daemon = try UnderlayDaemon(plan, directory: directory.underlay) { note($0) }
+                // Show the routing daemon's problems, which may be why the cluster can't be reached.
+                Log.output.level = .warning
+                Log.output.configure(format: .text, now: { rfc3339(wallSeconds()) }, write: { note($0) })
+                let daemon = try UnderlayDaemon(plan, directory: directory.underlay)
                 defer { daemon.close() }
                 let value = try await body(daemon)
                 if underlay != nil { try directory.keepUnderlay(text) }
                 return value
             } catch {
-                UnderlayDaemon.end(directory: directory.underlay) { _ in }
+                UnderlayDaemon.end(directory: directory.underlay)
                 throw error
             }
         }

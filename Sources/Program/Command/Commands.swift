@@ -17,7 +17,7 @@ package enum Commands {
         ConsoleCommand.self, ObserveCommand.self, CaptureCommand.self, ReachCommand.self, TraceCommand.self,
         FlowsCommand.self,
         StateCommand.self, RulesCommand.self, DatapathCommand.self,
-        TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self,
+        TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self, LogLevelCommand.self,
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
     package static let use: any ParsableCommand.Type = UseCommand.self

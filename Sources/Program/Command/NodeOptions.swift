@@ -66,12 +66,23 @@ struct NodeOptions: ParsableArguments {
         _ question: NodeReport<Answer>, _ arguments: [String: String?] = [:], output: OutputOptions? = nil,
         incomplete: Int32 = ExitStatus.failed, show: ([(host: String, answer: Answer)]) throws -> Void
     ) async throws {
+        try await report(
+            output: output, incomplete: incomplete, request: { try await $0.ask(question, arguments, host: $1) },
+            show: show)
+    }
+
+    /// The same for any request that takes a `host` parameter.
+    func report<Answer: Encodable>(
+        output: OutputOptions?, incomplete: Int32 = ExitStatus.failed,
+        request: (APIClient, _ host: String?) async throws -> Answer,
+        show: ([(host: String, answer: Answer)]) throws -> Void
+    ) async throws {
         let places = try await places()
         var answers: [(host: String, answer: Answer)] = []
         for (host, client) in places {
             do {
                 let target = places.count == 1 ? host : nil
-                answers.append((host, try await client.ask(question, arguments, host: target)))
+                answers.append((host, try await request(client, target)))
             } catch let error where places.count > 1 && !(error is APIRefusal) {
                 let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
                 note(lines: "\(host): \(error)\n    \(remedy)")

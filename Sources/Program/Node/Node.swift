@@ -2,112 +2,135 @@
 import API
 import Agent
 import Answers
+import Controllers
 import Datapath
 import Docker
 import Encryption
+import Endpoints
 import Founding
 import Gateway
 import HostSide
 import HostStack
+import Linux
 import Names
 import Netlink
 import OpenStack
 import Runtimes
 import Store
-import Synchronization
 import Topology
-
-/// Options of a node.
-package struct NodeConfiguration: Sendable {
-    /// Choice of the datapath engine.
-    package enum DatapathChoice: String, Sendable, CaseIterable {
-        /// The kernel's engine if it is available and can encrypt what it has to, otherwise the userspace engine.
-        case auto
-        /// The kernel's engine. The node doesn't start without it.
-        case kernel
-        case userspace
-    }
-
-    package var directory: NodeDirectory
-    /// Path of the Unix socket that serves the API to local tools.
-    package var socket: String
-    package var datapath = DatapathChoice.auto
-    /// Packet threads of the userspace engine.
-    package var threads = 1
-    /// Whether the userspace engine leaves it to the kernel or the card to split large segments (`UDP_SEGMENT`).
-    package var joinsSegments = true
-    /// Routing of the host's own addresses; `nil` if the node doesn't run a routing daemon for them.
-    package var underlay: UnderlayPlan?
-    /// Lifetime of the certificates that this node signs, seconds.
-    package var certificateLifetime = Founding.certificateLifetime
-    /// Age at which the keys of tunnels change, nanoseconds.
-    package var tunnelKeyLifetime = KeyExchange.standardLifetime
-    /// The refusal that made the node start again, if it did.
-    package var outdatedStart: OutdatedStart?
-
-    /// Directory for the files of uplinks' routing daemons. They needn't outlive a boot, and must not depend on the data disk.
-    var uplinkFiles: String { socket + ".uplinks" }
-    /// Directory for the files of the host's routing daemon, if the data disk takes none.
-    var spareUnderlayFiles: String { socket + ".underlay" }
-    /// Notes the host's settings that the node has turned on since the boot.
-    var switchesFile: String { socket + ".switches" }
-
-    package init(directory: NodeDirectory, socket: String) {
-        self.directory = directory
-        self.socket = socket
-    }
-}
 
 /// One node: a replica of the cluster's state, the agent that forwards accordingly, and the API.
 package final class Node: Sendable {
     private let context: NodeContext
-    /// In the order in which they start and get events. They withdraw and stop in reverse order.
+    /// In the order in which they start. They withdraw and stop in reverse order.
     private let services: [any NodeService]
-    private let responder: NodeResponder
+    private let reportThreads: ReportThreads
     private let server: APIServer
-    private let tasks = Mutex<[Task<Void, Never>]>([])
 
-    package var name: String { context.name }
+    package var name: String { context.identity.name }
 
     /// Opens the files and the datapath.
-    ///
-    /// - Parameter say: receives lines for the log.
-    package init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {
-        context = try NodeContext(configuration, say: say)
-        let follower = try Follower(context)
-        let flowState = try StateService(context)
-        let names = NameForwarder { [agent = context.agent] in agent.deliver($0, to: $1) }
-        let vxlan = try VXLANService(context)
-        let peers = PeerWatch(context)
-        let gateway = try GatewayService(context, flowState, vxlan, peers)
-        let machines = MachineService(context, follower)
-        let exporter = FlowExporter(context)
-        let host = try HostService(context)
-        let keys = KeyService(context)
-        let encryption = EncryptionSwitch(context, follower, keys)
+    package init(_ configuration: NodeConfiguration) throws {
+        let context = try NodeContext(configuration)
+        self.context = context
+        let (identity, replica, agent, runtime) = (context.identity, context.replica, context.agent, context.runtime)
+        let (name, alarms, hostThread, rpc) = (identity.name, replica.alarms, context.hostThread, PeerClient(replica))
+        let (directory, identityFile, certificates) = (
+            configuration.directory, context.identityFile, context.certificates
+        )
+        let dns = NameForwarder { agent.deliver($0, to: $1) }
+        let metadata = MetadataRelay(replica)
+        context.onForward.set { request in
+            switch request {
+            case .name(let query): dns.ask(query)
+            case .page(let page, let port): Task { agent.deliver(await metadata.answer(page, of: port), to: page) }
+            }
+        }
+
+        let applier = try TopologyApplier(
+            replica: replica, agent: agent, identityFile: identityFile, runtime: runtime,
+            takeOverPorts: context.takeOverPorts)
+        let flowState = try FlowStateService(
+            replica: replica, agent: agent, rpc: rpc, runtime: runtime, directory: directory, identity: identity)
+        let stateKeys = FlowStateKeyController(
+            replica: replica, rpc: rpc, keys: flowState.keys, fileThread: context.fileThread,
+            useSecrets: flowState.useSecrets)
+        let keys = TunnelKeyService(
+            replica: replica, agent: agent, datapath: context.datapath, rpc: rpc, runtime: runtime,
+            hostThread: hostThread, peerAddress: identity.peerAddress, keyLifetime: configuration.tunnelKeyLifetime)
+        let encryption = EncryptionService(
+            replica: replica, agent: agent, datapath: context.datapath, rpc: rpc, identityFile: identityFile,
+            hostThread: hostThread, applier: applier, keys: keys)
+
+        let peers = PeerMonitor(replica: replica, agent: agent, rpc: rpc, runtime: runtime)
+        let vxlan = try VXLANService(name: name, replica: replica, files: configuration.uplinkFiles)
+        let gateway = try GatewayService(
+            replica: replica, agent: agent, runtime: runtime, hostThread: hostThread, flowState: flowState,
+            vxlan: vxlan, peers: peers, underlay: context.underlay, files: configuration.uplinkFiles)
+        let claims = SegmentClaims(agent: agent, alarms: alarms, flowState: flowState, cluster: identity.cluster)
+        let segments = SegmentService(agent: agent, alarms: alarms, onStandby: vxlan.forgetStations, claims: claims)
+
+        let others = OtherHosts(
+            replica: replica, rpc: rpc, file: directory.hostAddressesFile, fileThread: context.fileThread)
+        let host = try HostService(
+            replica: replica, agent: agent, runtime: runtime, hostThread: hostThread, others: others,
+            identity: identity, switchesFile: configuration.switchesFile)
+        let boundary = try BoundaryService(
+            replica: replica, agent: agent, rpc: rpc, identity: identity, configuration: configuration)
+        let macs = MACLearningService(name: name, replica: replica, workloads: agent.machines, runtime: runtime) {
+            applier.applied
+        }
+        let clocks = ClockService(name: name, replica: replica, rpc: rpc)
+
+        reportThreads = try ReportThreads()
         let reports = NodeReports(
-            context: context, follower: follower, flowState: flowState, gateway: gateway, machines: machines,
-            exporter: exporter, host: host, keys: keys, threads: try ReportThreads())
-        let segments = SegmentWatch(context, flowState)
-        let boundary = try BoundaryService(context)
-        responder = NodeResponder(
-            context: context, follower: follower, host: host, boundary: boundary, flowState: flowState,
-            gateway: gateway, keys: keys, encryption: encryption, reports: reports,
-            examiner: NodeExaminer(context, keys), openStack: OpenStackService(context))
+            replica: replica, agent: agent, runtime: runtime, refusals: RefusalLog(), applier: applier,
+            flowState: flowState, gateway: gateway, machines: macs,
+            exporter: FlowExporter(agent: agent, alarms: alarms), host: host, keys: keys, threads: reportThreads,
+            started: context.started)
+        let examiner = NodeExaminer(
+            replica: replica, agent: agent, rpc: rpc, keys: keys, identity: identity, configuration: configuration)
+        let responder = NodeResponder(
+            identity: identity, replica: replica, agent: agent, rpc: rpc, certificates: certificates,
+            refusals: reports.refusals, hostThread: hostThread, applier: applier, host: host, boundary: boundary,
+            flowState: flowState, stateKeys: stateKeys, encryption: encryption, reports: reports, examiner: examiner,
+            openStack: OpenStackService(replica: replica))
         server = APIServer(
-            responder, foreign: [DockerAPI(responder), NeutronAPI(responder), KeystoneAPI(context.replica)],
-            tls: try context.certificates.apiContext(context.replica.timeOfDay))
+            responder, foreign: [DockerAPI(responder), NeutronAPI(responder), KeystoneAPI(replica)],
+            tls: try certificates.apiContext(replica.timeOfDay))
+
         services = [
-            follower, keys, encryption, try HostWatch(context), boundary, PortLeaser(context), flowState, names,
-            peers, try MonitorService(context, flowState, peers), MonitorPortService(context, flowState, peers),
-            ServiceWatch(context, flowState, segments), segments, vxlan,
-            PathWatch(context, flowState, keys),
-            gateway, machines, ArrivalService(context), CollectorService(context), host, exporter,
-            try Housekeeping(context, flowState, server), RemovalWatch(context),
-            CaptureService(context: context), TrialService(context, responder), ExpectationWatch(context, reports),
-            AddressService(context), AddressWatch(context), responder.openStack,
+            applier, keys, encryption, try DatapathRepairService(agent: agent, alarms: alarms, runtime: runtime),
+            boundary,
+            SNATPortService(replica: replica, agent: agent, hostThread: hostThread), flowState, stateKeys, dns, peers,
+            try HealthCheckService(
+                replica: replica, agent: agent, runtime: runtime, flowState: flowState, peers: peers, applier: applier),
+            PortHealthService(
+                replica: replica, agent: agent, hostThread: hostThread, flowState: flowState, segments: segments),
+            segments, vxlan, gateway, macs, host, reports.exporter, clocks, examiner, responder, responder.openStack,
+            MemberService(
+                replica: replica, identity: identity, certificates: certificates, directory: directory,
+                diskThread: try SerialThread("sel-disk")),
+            CertificateService(replica: replica, rpc: rpc, certificates: certificates, clocks: clocks, server: server),
+            CARotationController(
+                replica: replica, rpc: rpc, isClockSettled: { clocks.isSettled }, ownReadiness: certificates.readiness),
+            CaptureController(captures: agent.captures, runtime: runtime),
+            DigestController(name: name, replica: replica, rpc: rpc) {
+                try await replica.status().digests.map { ($0.index, $0.digest.description) }
+            },
+            EncryptionRolloutController(replica: replica, obstacles: encryption.obstacles),
+            ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
+            ExposedSecretsController(replica: replica),
+            LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
+            MigrationController(name: name, replica: replica, workloads: agent.machines),
+            MonitorPortController(replica: replica, candidates: { peers.healthCheckHosts($0, flowState) }),
+            RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),
+            RollbackController(
+                alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
+            StalePortController(name: name, replica: replica, hostThread: hostThread),
+            TunnelAlarmController(
+                replica: replica, agent: agent, flowState: flowState, keys: keys, peerAddress: identity.peerAddress),
         ]
-        context.events.subscribe(services)
     }
 
     /// Calls `body` if the node has to be stopped and started again, with ``NodeConfiguration/outdatedStart``.
@@ -121,18 +144,20 @@ package final class Node: Sendable {
         for service in services { try service.restore() }
         try context.agent.start()
         for service in services { try service.start() }
-        try await context.replica.answer { [responder] in try await responder.answer($0, $1, $2) }
+        var router = PeerRouter()
+        for service in services { service.register(in: &router) }
+        try await context.replica.answer(router.respond)
         try await context.replica.start()
         for service in services { try service.connect() }
+        context.runtime.start(services.flatMap(\.controllers))
         let (host, port) = try listeningAddress(for: context.identity.apiAddress)
         try await server.start(socket: context.configuration.socket, host: host, port: port)
-        tasks.withLock { $0 = services.map { service in Task { await service.run() } } }
     }
 
     /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, its links and rules, and containers' interfaces.
     /// All other interfaces are the host's again.
     package static func dismantle(_ directory: NodeDirectory, socket: String) throws {
-        StandIn(of: directory) { print($0) }.hold()?.release()
+        StandIn(of: directory).hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
         let configuration = NodeConfiguration(directory: directory, socket: socket)
@@ -141,7 +166,7 @@ package final class Node: Sendable {
         // The guards of the userspace engine, if it has left any.
         _ = try? HostTool().run(["nft", "delete table netdev selvage"])
         for files in [directory.underlay, configuration.spareUnderlayFiles] {
-            UnderlayDaemon.end(directory: files) { print($0) }
+            UnderlayDaemon.end(directory: files)
         }
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
         var boundary = try HostBoundary(file: directory.interfacesFile)
@@ -150,15 +175,14 @@ package final class Node: Sendable {
 
     /// Stops the node. Its flows go on forwarding.
     package func stop() async {
-        let tasks = self.tasks.withLock { $0 }
-        for task in tasks { task.cancel() }
+        context.runtime.cancel()
         for service in services.reversed() { service.withdraw() }
         // Announce the stop to the other hosts through the tunnels (BFD). That takes a while, so the rest stops meanwhile.
         context.agent.retire()
         await server.stop()
-        await responder.reports.threads.close()
+        await reportThreads.close()
         await context.replica.retire()
-        for task in tasks { await task.value }
+        await context.runtime.join()
         await context.replica.close()
         context.agent.stopCollecting()
         for service in services.reversed() { service.stop() }
@@ -167,6 +191,4 @@ package final class Node: Sendable {
     }
 }
 
-extension NameForwarder: NodeService {
-    func handle(_ event: NodeEvent) { if case .asked(.name(let question)) = event { ask(question) } }
-}
+extension NameForwarder: NodeService {}

@@ -2,18 +2,19 @@
 import API
 import Agent
 import Consensus
+import Controllers
 import Datapath
-import Endpoints
 import Founding
 import Gateway
 import Linux
-import NIOCore
+import Log
+import Simulation
 import Store
 import TLS
 import Topology
 import Wire
 
-/// The parts of a node that its services work with. It is made first, and knows no service.
+/// The files, replica and datapath of a node. Only ``Node`` sees all of them; each service gets those that it uses.
 final class NodeContext: Sendable {
     let configuration: NodeConfiguration
     let identity: NodeDirectory.Identity
@@ -21,7 +22,6 @@ final class NodeContext: Sendable {
     /// Writes the files of certificates and secrets.
     let fileThread: SerialThread
     let certificates: Certificates
-    let clocks = ClockWatch()
     let replica: Replica
     /// Announces the host's own addresses and learns routes to other hosts; `nil` if not configured.
     let underlay: UnderlayDaemon?
@@ -29,24 +29,17 @@ final class NodeContext: Sendable {
     private let standIn: StandIn.Hold?
     let datapath: any EncryptingDatapath
     let agent: Agent
-    let events: NodeEvents
+    let runtime: ControllerRuntime
+    /// Gets the DNS and metadata requests that other servers have to answer, on packet threads.
+    let onForward = Hook<@Sendable (ForwardedQuestion) -> Void>()
     /// Monotonic nanoseconds.
     let started = monotonicNanoseconds()
-    /// Writes a line to the log.
-    let say: @Sendable (String) -> Void
-    let refusals: RefusalLog
     /// For tasks that call the kernel or wait for the agent's lock. Jobs must not wait for disks or other programs.
     let hostThread: SerialThread
 
-    var name: String { identity.name }
-    var alarms: AlarmBoard { replica.alarms }
-
     /// Opens the files and the datapath.
-    init(_ configuration: NodeConfiguration, say: @escaping @Sendable (String) -> Void) throws {
+    init(_ configuration: NodeConfiguration) throws {
         self.configuration = configuration
-        self.say = say
-        refusals = RefusalLog(log: say)
-        DroppedErrors.setLog(say)
         hostThread = try SerialThread("sel-host")
         identity = try configuration.directory.identity()
         identityFile = try IdentityFile(identity, in: configuration.directory)
@@ -57,24 +50,24 @@ final class NodeContext: Sendable {
         }
         fileThread = try SerialThread("sel-files")
         certificates = try Certificates(
-            configuration.directory, identity, lifetime: configuration.certificateLifetime, thread: fileThread, say: say
+            configuration.directory, identity, lifetime: configuration.certificateLifetime, thread: fileThread
         )
-        standIn = StandIn(of: configuration.directory, say: say).hold()
+        standIn = StandIn(of: configuration.directory).hold()
         replica = try Replica(
-            try Self.replicaConfiguration(configuration, identity, certificates), log: say)
+            try Self.replicaConfiguration(configuration, identity, certificates))
         // The replica has locked the directory, so no other node uses these files. Routing starts before other sockets are opened,
         // because it may add the address that they use.
         let files = UnderlayDaemon.directory(configuration.directory.underlay, spare: configuration.spareUnderlayFiles)
         if let plan = configuration.underlay {
-            Self.compare(plan, identity, say)
-            underlay = try UnderlayDaemon(plan, directory: files, say: say)
+            Self.compare(plan, identity)
+            underlay = try UnderlayDaemon(plan, directory: files)
         } else {
             underlay = nil
-            UnderlayDaemon.end(directory: files, say: say)
+            UnderlayDaemon.end(directory: files)
         }
-        let rules = RuleLogger(host: identity.name, thread: try SerialThread("sel-rules"), say: say)
-        let events = NodeEvents()
-        self.events = events
+        let rules = RuleLogger(host: identity.name, thread: try SerialThread("sel-rules", capacity: 1000))
+        let runtime = ControllerRuntime(alarms: replica.alarms, clock: try SystemControllerClock())
+        self.runtime = runtime
         var encrypted = replica.state.topology.encryptedFamilies(of: identity.name)
         // A new node has no topology yet.
         if identity.encryptedZones?.clear.contains("default") == false,
@@ -82,19 +75,19 @@ final class NodeContext: Sendable {
         {
             encrypted.insert(address.family)
         }
-        datapath = try Self.openDatapath(configuration, encrypting: encrypted, say)
+        datapath = try Self.openDatapath(configuration, encrypting: encrypted)
         agent = try Agent(
             host: identity.name, datapath: datapath,
             boundary: try HostBoundary(file: configuration.directory.interfacesFile),
             encryptedPort: ESP.port(forPeerPort: try listeningAddress(for: identity.peerAddress).port),
             logRule: { rules.write($0) },
-            forwardQuestion: { events.post(.asked($0)) }, onPortsWanted: { events.post(.portsWanted) },
-            onMachines: { events.post(.machineSeen) }, onDetours: { events.post(.detoursChanged) }, say: say)
-        replica.onStart { events.post(.clusterChanged) }
+            forwardQuestion: { [onForward] in onForward.closure?($0) }, onPortsWanted: { runtime.fire(.portsWanted) },
+            onMachines: { runtime.fire(.workloadSeen) }, onDetours: { runtime.fire(.detoursChanged) })
+        replica.onLeadership.set { runtime.setLeadership(term: $0.role == .leader ? $0.term : nil) }
+        replica.onStart { runtime.fire(.clusterChanged) }
         replica.observe { changes in
-            if changes.topology { events.post(.topologyChanged) }
-            if changes.leases { events.post(.leasesChanged) }
-            if changes.cluster { events.post(.clusterChanged) }
+            if changes.topology { runtime.fire(.topologyChanged) }
+            if changes.cluster { runtime.fire(.clusterChanged) }
         }
     }
 
@@ -106,38 +99,21 @@ final class NodeContext: Sendable {
         DroppedErrors.attempt("encrypted tunnels wait for new keys") { try userspace.inherit(keys) }
         do {
             if try KernelDatapath.removeRemains(of: KernelDatapath.standardName) {
-                say("removed the kernel datapath that an earlier run left")
+                Log.datapath.info("removed the kernel datapath that an earlier run left")
             }
         } catch {
-            say("warning: the kernel datapath of an earlier run can't be removed, and may still forward: \(error)")
-        }
-    }
-
-    /// Sends a request to another node.
-    func ask(_ node: NodeID, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 3) async throws -> [UInt8] {
-        try await replica.request(node, method: method.rawValue, bytes, timeout: .seconds(seconds))
-    }
-
-    /// Sends a request to several nodes at once, except to this one. Returns the answers that came.
-    func askOthers(_ nodes: some Sequence<NodeID>, _ method: PeerMethod, _ bytes: [UInt8] = [], seconds: Int64 = 2)
-        async
-        -> [NodeID: [UInt8]]
-    {
-        await withTaskGroup(of: (NodeID, [UInt8]?).self) { group in
-            for node in nodes where node != replica.id {
-                group.addTask { (node, try? await self.ask(node, method, bytes, seconds: seconds)) }
-            }
-            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+            Log.datapath.warning(
+                "the kernel datapath of an earlier run can't be removed, and may still forward: \(error)")
         }
     }
 
     /// Warns if the underlay doesn't announce the host's tunnel address.
-    private static func compare(_ plan: UnderlayPlan, _ identity: NodeDirectory.Identity, _ say: (String) -> Void) {
+    private static func compare(_ plan: UnderlayPlan, _ identity: NodeDirectory.Identity) {
         guard let text = identity.tunnelAddress, let address = IPAddress(text), !plan.loopbacks.contains(address) else {
             return
         }
-        say(
-            "warning: underlay: the file doesn't list the host's tunnel address \(address), so it isn't announced to routers"
+        Log.gateway.warning(
+            "underlay: the file doesn't list the host's tunnel address \(address), so it isn't announced to routers"
         )
     }
 
@@ -188,8 +164,7 @@ final class NodeContext: Sendable {
 
     /// Opens the configured engine.
     private static func openDatapath(
-        _ configuration: NodeConfiguration, encrypting families: Set<AddressFamily>,
-        _ say: @escaping @Sendable (String) -> Void
+        _ configuration: NodeConfiguration, encrypting families: Set<AddressFamily>
     )
         throws -> any EncryptingDatapath
     {
@@ -198,21 +173,21 @@ final class NodeContext: Sendable {
                 if configuration.datapath == .auto { try KernelDatapath.requireEncryption(in: families) }
                 return try KernelDatapath(name: KernelDatapath.standardName)
             } catch let obstacle as EncryptionObstacle {
-                say("warning: using the userspace datapath, because the kernel \(obstacle.reason)")
+                Log.datapath.warning("using the userspace datapath, because the kernel \(obstacle.reason)")
             } catch let error as SystemError {
                 if configuration.datapath == .kernel { throw error }
-                say("using the userspace datapath: \(error)")
+                Log.datapath.info("using the userspace datapath: \(error)")
             }
         }
         return try UserspaceDatapath(
             threads: configuration.threads, joinsSegments: configuration.joinsSegments,
-            standIn: StandIn(of: configuration.directory, say: say))
+            standIn: StandIn(of: configuration.directory))
     }
 }
 
 extension StandIn {
-    init(of directory: NodeDirectory, say: @escaping @Sendable (String) -> Void) {
-        self.init(socket: directory.standInSocket, nodeFile: directory.logFile, say: say)
+    init(of directory: NodeDirectory) {
+        self.init(socket: directory.standInSocket, nodeFile: directory.logFile)
     }
 }
 

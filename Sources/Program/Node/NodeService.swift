@@ -1,75 +1,63 @@
 // SPDX-License-Identifier: Apache-2.0
-import Agent
-import Synchronization
-import Topology
+import Controllers
+import Store
 
-/// A part of a node with one job. Its initializer takes the ``NodeContext`` and the other services that it needs.
+/// A feature of a node. It takes only the dependencies that it uses.
 ///
-/// ``Node`` calls the methods from ``restore()`` to ``stop()`` in the order in which they stand here, each on all services before the
-/// next. By default they do nothing.
+/// ``Node`` calls the methods from ``restore()`` to ``stop()`` in this order, each on all services before the next. By default
+/// they do nothing.
 protocol NodeService: Sendable {
+    /// Background work. It runs from after ``connect()`` until before ``withdraw()``.
+    var controllers: [Controller] { get }
+
     /// Gives the agent what it needs for its first packet.
     func restore() throws
     /// The agent runs, with the state that the last run stored.
     func start() throws
-    /// The replica runs: other nodes can be asked.
+    /// Adds handlers for ``PeerCalls``.
+    func register(in router: inout PeerRouter)
+    /// The replica runs, so other nodes can be called.
     func connect() throws
-    /// Works in a task of its own, which is cancelled when the node begins to stop.
-    func run() async
     /// Makes others stop sending traffic to this host, which still forwards and reaches the cluster.
     func withdraw()
-    /// Releases threads and processes. The API, the replica and all ``run()`` have ended.
+    /// Releases threads and processes. The API and the replica have stopped.
     func stop()
-
-    /// Called on the thread where the event happened, at any time. Only ``NodeEvent/linksChanged`` allows it to block.
-    func handle(_ event: NodeEvent)
 }
 
 extension NodeService {
+    var controllers: [Controller] { [] }
     func restore() {}
     func start() {}
+    func register(in router: inout PeerRouter) {}
     func connect() {}
-    func run() async {}
     func withdraw() {}
     func stop() {}
-    func handle(_ event: NodeEvent) {}
 }
 
-/// News for the services of a node.
-enum NodeEvent: Sendable {
+/// Events that concern more than one service.
+extension Trigger {
     /// The replica has a new topology. The agent may not use it yet.
-    case topologyChanged
+    static let topologyChanged = Trigger("topology")
     /// The agent has applied other hosts or zones.
-    case tunnelsChanged
-    /// A capture has begun or ended on this host.
-    case capturesChanged
-    /// Leases of port blocks changed.
-    case leasesChanged
+    static let tunnelsChanged = Trigger("tunnels")
+    /// What this host adds to the topology changed: captures, or monitor ports of unreachable hosts.
+    static let localTopologyChanged = Trigger("local topology")
     /// Nodes or secrets of the cluster changed, or a node restarted.
-    case clusterChanged
+    static let clusterChanged = Trigger("cluster")
+    /// The cluster's flow state keys changed.
+    static let stateKeysChanged = Trigger("state keys")
     /// Interfaces of this host changed.
-    case linksChanged
+    static let linksChanged = Trigger("links")
     /// Some addresses of another host failed or recovered.
-    case detoursChanged
-    /// The node's ``PeerView`` changed.
-    case peerViewChanged
-    /// This host stands in for the monitor ports of other hosts: the lost host by router.
-    case standingIn([DevicePath: String])
-    /// The agent demands blocks of ports for source translation.
-    case portsWanted
-    /// A packet thread noted the MAC of a machine, or its arrival.
-    case machineSeen
-    /// A machine asked for a name or for metadata that another server has.
-    case asked(ForwardedQuestion)
-    /// A port of this host stopped carrying the traffic of its segment.
-    case stoppedCarrying(PortPath)
+    static let detoursChanged = Trigger("detours")
+    static let peerViewChanged = Trigger("peer view")
+    /// The agent needs more SNAT ports.
+    static let portsWanted = Trigger("ports")
+    /// A packet thread saw a workload's new MAC, or its first frame after a migration.
+    static let workloadSeen = Trigger("workload")
 }
 
-/// Passes events to services, so that the source of an event needn't know them, and can be made before them.
-final class NodeEvents: Sendable {
-    private let subscribers = Mutex<[any NodeService]>([])
-
-    func subscribe(_ services: [any NodeService]) { subscribers.withLock { $0 += services } }
-
-    func post(_ event: NodeEvent) { for service in subscribers.withLock({ $0 }) { service.handle(event) } }
+extension Pass {
+    /// Polls the cluster every 2 s, and faster at first, because a node has most to do after its start.
+    mutating func pollCluster() { period = number < 4 ? .milliseconds(300) : .seconds(2) }
 }

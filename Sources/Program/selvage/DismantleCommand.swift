@@ -2,6 +2,7 @@
 import ArgumentParser
 import Command
 import Founding
+import Log
 import Node
 
 /// `selvage dismantle`: for the package's removal.
@@ -13,5 +14,8 @@ struct DismantleCommand: ParsableCommand {
     @Option(help: "Directory of the node.") var data = NodeDirectory.standard
     @Argument(parsing: .allUnrecognized, help: "The node's other options, which are ignored.") var others: [String] = []
 
-    func run() throws { try Node.dismantle(NodeDirectory(data), socket: ClientOptions.standardSocket) }
+    func run() throws {
+        ServiceManager().startLogging(format: .text)
+        try Node.dismantle(NodeDirectory(data), socket: ClientOptions.standardSocket)
+    }
 }

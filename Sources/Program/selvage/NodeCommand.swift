@@ -4,6 +4,7 @@ import Command
 import Founding
 import Glibc
 import Linux
+import Log
 import Manifest
 import Node
 import Store
@@ -35,6 +36,10 @@ struct NodeCommand: AsyncParsableCommand {
             "File that configures the routing of this host's own address. Default: underlay.yaml in the directory, if it exists."
     )
     var underlay: String?
+    @Option(help: "Lowest level that is logged. selvage log-level changes it while the node runs.")
+    var logLevel = LogLevel.info
+    @Option(help: "Format of the log on standard output.")
+    var logFormat = LogFormat.text
     @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
     @Option(help: .hidden) var tunnelKeyMilliseconds: UInt32?
 
@@ -44,12 +49,14 @@ struct NodeCommand: AsyncParsableCommand {
 
     func run() async throws {
         let service = ServiceManager()
+        Log.output.level = logLevel
+        service.startLogging(format: logFormat)
         try await reporting {
-            do { try await serve(service) } catch  where service.isPresent {
-                service.log("error: \(error)")
+            do { try await serve(service) } catch  where service.isPresent || logFormat == .json {
+                Log.node.error("\(error)")
                 service.notify("STATUS=" + "\(error)".split(separator: "\n    ").joined(separator: "; "))
                 // Another directory may be on a disk that is mounted later.
-                throw data == NodeDirectory.standard && !NodeDirectory(data).isInUse
+                throw service.isPresent && data == NodeDirectory.standard && !NodeDirectory(data).isInUse
                     ? ExitCode(ServiceManager.notConfigured) : .failure
             }
         }
@@ -76,20 +83,22 @@ struct NodeCommand: AsyncParsableCommand {
         try Signals.startCatching()
         let signals = try SerialThread("sel-signals")
         raiseOpenFiles()
-        let node = try Node(configuration) { service.log($0) }
+        let node = try Node(configuration)
         let (ends, end) = AsyncStream.makeStream(of: OutdatedStart?.self)
         node.onOutdatedStart { end.yield($0) }
         try await node.start()
-        service.log("node \(node.name) is ready")
+        Log.node.info("node \(node.name) is ready", metadata: ["version": "\(Founding.version)"])
         service.notify("READY=1\nSTATUS=node \(node.name) forwards")
         let signal = EndSignal(on: signals) { end.yield(nil) }
         let outdated = await ends.first { _ in true } ?? nil
         if outdated == nil { service.notify("STOPPING=1") }
+        Log.node.info("stopping")
         await node.stop()
         if let outdated, !signal.hasCome { try startAgain(after: outdated) }
     }
 }
 
+extension LogFormat: ExpressibleByArgument {}
 extension NodeConfiguration.DatapathChoice: ExpressibleByArgument {}
 
 /// Raises the limit of open files: connections and checks of pool members need more than the default.

@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
 import Glibc
+import Linux
+import Log
 
 /// The node's side of systemd's protocols: readiness (sd_notify(3)), and levels of log lines (sd-daemon(3)).
 struct ServiceManager {
@@ -35,11 +38,12 @@ struct ServiceManager {
         }
     }
 
-    /// Writes to the log, unbuffered. A text that begins with `error:`, `alarm:` or `warning:` gets that level in the journal.
-    func log(_ text: String) {
-        let level =
-            text.hasPrefix("error:") || text.hasPrefix("alarm:") ? "<3>" : text.hasPrefix("warning:") ? "<4>" : "<6>"
-        let lines = text.split(separator: "\n").map { "\(logsToJournal ? level : "")\($0)\n" }.joined()
-        _ = write(STDOUT_FILENO, lines, lines.utf8.count)
+    /// Sends the log to standard output, unbuffered.
+    func startLogging(format: LogFormat) {
+        Log.output.configure(format: format, isJournal: logsToJournal) {
+            rfc3339(milliseconds: wallMilliseconds())
+        } write: { line in
+            _ = write(STDOUT_FILENO, line + "\n", line.utf8.count + 1)
+        }
     }
 }

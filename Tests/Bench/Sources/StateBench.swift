@@ -248,7 +248,7 @@ struct StateBench: ParsableCommand {
             }
         }
         let table = StateTable()
-        let writer = try JournalWriter(table, path: path, say: { _ in })
+        let writer = try JournalWriter(table, path: path)
         let bytes = source.allRows(now: monotonicNanoseconds())
         var news: Set<Wire.Tag> = []
         let began = monotonicNanoseconds()
@@ -260,7 +260,7 @@ struct StateBench: ParsableCommand {
         for _ in 0..<rounds {
             let again = StateTable()
             let began = monotonicNanoseconds()
-            let writer = try JournalWriter(again, path: path, say: { _ in })
+            let writer = try JournalWriter(again, path: path)
             seconds.append(Double(monotonicNanoseconds() - began) / 1e9)
             writer.stop()
             guard again.connectionCount.count == rows else { throw ValidationError("rows are missing") }

@@ -120,7 +120,7 @@ struct StoreCommand: AsyncParsableCommand {
         configuration.bootstrap = [
             .setCluster(ClusterRecord(id: StoreCommand.cluster, name: "bench")), .putNode(record(1)),
         ]
-        let replica = try Replica(configuration) { _ in }
+        let replica = try Replica(configuration)
         try await replica.start()
         return replica
     }

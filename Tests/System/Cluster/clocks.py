@@ -300,7 +300,7 @@ def renewal(c):
         with contextlib.suppress(OSError):
             filler.write_bytes(bytes(80 << 20))
         c.shift(70 * DAY, "n1")
-        check("a renewal on a full disk has an alarm", c.alarm("n1", "job certificate fails", "No space"))
+        check("a renewal on a full disk has an alarm", c.alarm("n1", "controller certificate fails", "No space"))
         check("other jobs go on, and the certificate stays", c.alarm("n1", "MB are left") and c.certificate("n1") == before)
         filler.unlink()
         c.until(lambda: c.certificate("n1") != before, "n1", "the renewal")

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
-import Consensus
 import Endpoints
 import Fields
 import Foundation
@@ -10,8 +9,8 @@ import NIOCore
 import NIOHTTP1
 import Neutron
 import OpenStack
+import ReplicaSupport
 import Store
-import TLS
 import Topology
 import Wire
 
@@ -20,7 +19,6 @@ import Wire
 /// A cluster of one real replica, with the endpoints for objects but without sockets.
 final class Site: OpenStackNode {
     let replica: Replica
-    private let directory = NSTemporaryDirectory() + "selvage-site-\(UUID().uuidString)"
 
     /// The answer to a request.
     struct Answer {
@@ -31,46 +29,15 @@ final class Site: OpenStackNode {
 
     /// Runs `body` with a new site that has a manifest applied.
     static func with(_ manifest: String, _ body: (Site) async throws -> Void) async throws {
-        let site = try Site()
-        try await site.replica.start()
-        do {
-            while site.replica.state.cluster == nil { try await site.replica.barrier() }
+        try await Replica.withSingleVoter { replica in
+            let site = Site(replica)
             let applied = await site.apply(manifest)
             guard applied.status == 200 else { throw Problem("the manifest", applied.text, remedy: "") }
             try await body(site)
-        } catch {
-            await site.replica.stop()
-            throw error
         }
-        await site.replica.stop()
     }
 
-    private init() throws {
-        let identity = PeerIdentity(cluster: hexadecimal(Cryptography.random(16)), node: NodeID(1))
-        let now = Int64(Date().timeIntervalSince1970)
-        let authority = try Authority(commonName: "test", from: now - 60, until: now + 86_400)
-        let key = try PrivateKey()
-        var names = CertificateNames(commonName: "n1")
-        names.uris = [identity.uri]
-        let certificate = try authority.sign(
-            CertificateRequest(key: key, commonName: "n1"), names: names, from: now - 60, until: now + 86_400)
-        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-        try LogStore.create(path: directory + "/log.db", owner: identity, members: Members(voters: [identity.node]))
-        var configuration = Replica.Configuration(
-            directory: directory, identity: identity, listen: ("127.0.0.1", 0), address: "127.0.0.1:1", program: "test",
-            credentials: try PeerCredentials(certificate: certificate, key: key, authorities: [authority.certificate]))
-        configuration.bootstrap = [
-            .setCluster(ClusterRecord(id: identity.cluster, name: "test")),
-            .putNode(
-                NodeRecord(
-                    id: identity.node, name: "n1", role: .voter, peerAddress: "127.0.0.1:1", apiAddress: "127.0.0.1:2",
-                    version: "test")),
-            .put(TopologyObject(TunnelZone(name: "default"))), .setFormat(Transaction.format),
-        ]
-        replica = try Replica(configuration) { _ in }
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: directory) }
+    private init(_ replica: Replica) { self.replica = replica }
 
     var topology: Topology { replica.state.topology }
 

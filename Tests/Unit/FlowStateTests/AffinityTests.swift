@@ -140,7 +140,7 @@ private func balanced(
         }
         let clients = ["198.51.100.7", "2001:db8::7", "198.51.100.9"]
         let before = table()
-        let writer = try JournalWriter(before, path: directory + "/flowstate.db", say: { _ in })
+        let writer = try JournalWriter(before, path: directory + "/flowstate.db")
         for (number, client) in clients.enumerated() {
             var newEntries = NewLogEntries()
             _ = before.learn(
@@ -151,7 +151,7 @@ private func balanced(
         while writer.status.written < 3, monotonicNanoseconds() < deadline { usleep(1000) }
         writer.stop()
         let after = table()
-        let again = try JournalWriter(after, path: directory + "/flowstate.db", say: { _ in })
+        let again = try JournalWriter(after, path: directory + "/flowstate.db")
         again.stop()
         for (number, client) in clients.enumerated() {
             #expect(after.member(of: address(client), pool: pool) == UInt64(number), "\(client)")

@@ -52,7 +52,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     @Test func `what a node knew it knows when it is started again, whoever told it`() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let first = table()
-        let writer = try JournalWriter(first, path: path, say: { _ in })
+        let writer = try JournalWriter(first, path: path)
         for number in 0..<500 { connect(first, number) }
         // And some that another host told.
         let other = table()
@@ -66,7 +66,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         // Nobody says goodbye: what was written a moment ago is there.
         #expect(until { writer.status.written >= 601 })
         let second = table()
-        let again = try JournalWriter(second, path: path + "", say: { _ in })
+        let again = try JournalWriter(second, path: path + "")
         #expect(again.status.loaded >= 601)
         #expect(second.connectionCount.count == 600)
         #expect(second.connection(tcp(3).reversed, zone: zone, flags: 0x10) == ConnectionMatch(isReturn: true))
@@ -81,7 +81,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     @Test func `a writer that sleeps is woken by rows of any host, and by its end`() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let (own, other) = (table(), table())
-        let writer = try JournalWriter(own, path: path, say: { _ in })
+        let writer = try JournalWriter(own, path: path)
         let bell = own.replicationLog.journalBell
         #expect(until { bell.hasSleeper })
         connect(own, 1)
@@ -96,10 +96,10 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     @Test func `a file that is no journal is set aside with a message, and a new one begun`() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         try Data([UInt8](repeating: 0x5a, count: 8192)).write(to: URL(filePath: path))
-        let said = Mutex<[String]>([])
+        let log = CapturedLog()
         let table = table()
-        let writer = try JournalWriter(table, path: path, say: { line in said.withLock { $0.append(line) } })
-        #expect(said.withLock { $0.contains { $0.contains("set aside as") } })
+        let writer = try JournalWriter(table, path: path, log: log.logger())
+        #expect(log.lines.contains { $0.contains("set aside as") })
         connect(table, 1)
         #expect(until { writer.status.written == 1 })
         writer.stop()
@@ -127,7 +127,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
     func `a locked file is waited for, and neither set aside nor forgotten`(_ isLong: Bool) throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let first = table()
-        let writer = try JournalWriter(first, path: path, say: { _ in })
+        let writer = try JournalWriter(first, path: path)
         for number in 0..<100 { connect(first, number) }
         writer.stop()
         let end = BlockingPromise<Bool>()
@@ -162,11 +162,11 @@ private func tcp(_ number: Int) -> ConnectionTuple {
 
     @Test func `a file of a later version is set aside with its log`() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        try JournalWriter(table(), path: path, say: { _ in }).stop()
+        try JournalWriter(table(), path: path).stop()
         // The version is in the log only, which stays as long as somebody has the file open.
         let other = try Database(path: path)
         try other.run("PRAGMA user_version=9")
-        let writer = try JournalWriter(table(), path: path, say: { _ in })
+        let writer = try JournalWriter(table(), path: path)
         writer.stop()
         #expect(writer.status.problem == nil)
         let names = try FileManager.default.contentsOfDirectory(atPath: directory)

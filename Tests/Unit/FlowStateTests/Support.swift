@@ -142,12 +142,12 @@ func afterRestart(rows: UInt64, _ fill: (StateTable) -> Void) throws -> StateTab
         return table
     }
     let before = table()
-    let writer = try JournalWriter(before, path: directory + "/flowstate.db", say: { _ in })
+    let writer = try JournalWriter(before, path: directory + "/flowstate.db")
     fill(before)
     let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
     while writer.status.written < rows, monotonicNanoseconds() < deadline { usleep(1000) }
     writer.stop()
     let after = table()
-    try JournalWriter(after, path: directory + "/flowstate.db", say: { _ in }).stop()
+    try JournalWriter(after, path: directory + "/flowstate.db").stop()
     return after
 }

@@ -28,8 +28,7 @@ import Wire
                     plan, directory: directory, known: { left },
                     report: { changes in
                         told.withLock { told in for (prefix, route) in changes { told[prefix] = route } }
-                    },
-                    say: { _ in })
+                    })
             }
             defer { daemon.close() }
             let deadline = ContinuousClock.now + .seconds(TestEnvironment.deadlineSeconds)

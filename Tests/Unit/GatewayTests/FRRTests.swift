@@ -117,7 +117,7 @@ import Wire
         let first = plan
         let daemon = try host.inside {
             try RouteNetlink().addVeth("eth1", mtu: 1500, peer: "far", peerNamespace: host.descriptor.number)
-            return try UplinkDaemon(first, directory: directory, report: { _ in }, say: { _ in })
+            return try UplinkDaemon(first, directory: directory, report: { _ in })
         }
         defer { daemon.close() }
         daemon.announce([try Prefix(parsing: "203.0.113.0/24"), try Prefix(parsing: "2001:db8::/32")])

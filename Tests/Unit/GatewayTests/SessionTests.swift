@@ -25,7 +25,7 @@ import Wire
         let uplink = try neighbor.host.inside { [plan] in
             try UplinkDaemon(
                 plan, directory: neighbor.directory + "/uplinks",
-                report: { changes in news.withLock { $0 += changes } }, say: { print($0) })
+                report: { changes in news.withLock { $0 += changes } })
         }
         uplink.announce([try Prefix(parsing: "203.0.113.0/24"), try Prefix(parsing: "2001:db8::/32")])
         try neighbor.start()

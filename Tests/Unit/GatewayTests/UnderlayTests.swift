@@ -98,7 +98,7 @@ import Wire
         let host = try NetworkNamespace.make("a host")
         try host.inside {
             try RouteNetlink().setUp("lo")
-            let first = try UnderlayDaemon(plan, directory: directory) { _ in }
+            let first = try UnderlayDaemon(plan, directory: directory)
             let number = try #require(pid())
             #expect(first.status().isRunning && first.status().problem == nil)
             // BFD does not wait for what machines compute.
@@ -108,7 +108,7 @@ import Wire
             }
             #expect(niceness(process) == max(-20, niceness(0) + routingNiceness))
             first.close()
-            let second = try UnderlayDaemon(plan, directory: directory) { _ in }
+            let second = try UnderlayDaemon(plan, directory: directory)
             #expect(pid() == number)
             kill(process, SIGKILL)
             func waitUntil(_ condition: () -> Bool) {
@@ -130,7 +130,7 @@ import Wire
             #expect(try RouteNetlink().addresses().contains { $0.own == own && $0.link == "lo" })
             // It ended by itself, and has left all behind.
             kill(try #require(Int32((pid() ?? "").filter(\.isNumber))), SIGKILL)
-            UnderlayDaemon.end(directory: directory) { _ in }
+            UnderlayDaemon.end(directory: directory)
             #expect(try !RouteNetlink().addresses().contains { $0.own == own })
             #expect(!FileManager.default.fileExists(atPath: directory))
         }

@@ -2,6 +2,7 @@
 import Consensus
 import NIOCore
 import Synchronization
+import TestSupport
 import Testing
 import Topology
 import Wire
@@ -166,22 +167,12 @@ import Wire
         }
     }
 
-    @Test func `each source of refusals has a share of the log, and all together a limit`() {
-        var budget = LogBudget()
-        let flood = (0..<100).compactMap { _ in budget.line("x", from: "a", now: 0) }
-        #expect(flood.count == LogBudget.linesPerSource && flood.last?.contains("further refusals") == true)
-        #expect(budget.line("y\n", from: "b", now: 1) == "y%0A [80 earlier refusals weren't logged]")
-        let others = (0..<1000).compactMap { budget.line("z", from: "\($0)", now: 2) }
-        #expect(flood.count + 1 + others.count == LogBudget.linesInAll)
-        #expect(budget.line("x", from: "a", now: 60_000_000_000)?.hasPrefix("x [") == true)
-    }
-
     @Test func `open connections of nodes end with the trust in their authority`() async throws {
         let cluster = try await TestCluster.of(2)
         let (first, second) = (try cluster[1], try cluster[2])
         first.closeOutdatedConnections()
         #expect(wasDone(try await second.submit([bridge("before")])))
-        #expect(!cluster.lines.withLock { $0 }.contains { $0.contains("has ended") })
+        #expect(!cluster.log.lines.contains { $0.contains("has ended") })
         first.use(try TestCluster().credentials(1))
         first.closeOutdatedConnections()
         await #expect(throws: StoreRefusal.self) { try await second.submit([bridge("shut")], timeout: .seconds(1)) }

@@ -3,6 +3,7 @@ import Consensus
 import NIOCore
 import Store
 import Synchronization
+import TestSupport
 import Testing
 import Topology
 
@@ -178,7 +179,7 @@ import Topology
         _ = try await cluster[1].submit([.removeNode(NodeID(3))])
         try await cluster.wait("two members") { try cluster[1].state.members.all.count == 2 }
         try await cluster.wait("n3 hears that it was removed") {
-            cluster.lines.withLock { $0 }.contains { $0.hasPrefix("n3:") && $0.contains("revoked: node 3 was removed") }
+            cluster.log.lines.contains { $0.contains("warning n3:") && $0.contains("revoked: node 3 was removed") }
         }
         await cluster.stopAll()
     }
@@ -230,10 +231,10 @@ import Topology
             address: "127.0.0.1:\(cluster.port(9))", program: "test", credentials: try cluster.credentials(2))
         configuration.peers = [NodeID(1): ("127.0.0.1", cluster.port(1))]
         configuration.outdatedStart = OutdatedStart(refusal: "has already run start 9")
-        let replica = try Replica(configuration) { line in cluster.lines.withLock { $0.append("copy: \(line)") } }
+        let replica = try Replica(configuration, log: cluster.log.logger("copy"))
         try await replica.start()
         try await cluster.wait("the copy hears that it is one") {
-            cluster.lines.withLock { $0 }.contains { $0.hasPrefix("copy:") && $0.contains("copied id") }
+            cluster.log.lines.contains { $0.contains("warning copy:") && $0.contains("copied id") }
         }
         #expect(wasDone(try await cluster[2].submit([bridge("c")])))
         await replica.stop()

@@ -17,7 +17,7 @@ final class TestCluster: Sendable {
     let directory: String
     private let nodes = Mutex<[UInt64: (replica: Replica, port: Int)]>([:])
     private let ports = Mutex<[UInt64: Int]>([:])
-    let lines = Mutex<[String]>([])
+    let log = CapturedLog()
 
     init() throws {
         let now = Int64(time(nil))
@@ -88,7 +88,7 @@ final class TestCluster: Sendable {
             .put(.zone(TunnelZone(name: "default", encapsulation: .gre))),
         ]
         if let options { configuration.options = options }
-        let replica = try Replica(configuration) { [self] line in lines.withLock { $0.append("n\(node): \(line)") } }
+        let replica = try Replica(configuration, log: log.logger("n\(node)"))
         try await replica.start()
         nodes.withLock { $0[node] = (replica, port(node)) }
         return replica

@@ -79,6 +79,6 @@ package final class ReportThreads: Sendable {
     /// Refuses all questions that haven't begun, and waits for the others. Call it before the packet threads end.
     package func close() async {
         load.withLock { $0.isClosed = true }
-        for thread in threads.values { await thread.run {} }
+        for thread in threads.values { try? await thread.run {} }
     }
 }

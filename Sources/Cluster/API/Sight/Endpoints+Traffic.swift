@@ -5,6 +5,7 @@ import Endpoints
 import Fields
 import FlowTables
 import HTTP
+import Log
 import Store
 import Topology
 import Wire
@@ -113,7 +114,7 @@ struct TrafficEndpoints {
             let count = try call.number("count", 1...Int.max) ?? .max
             let session = try await CaptureSession(port, on: node)
             let deadline = try call.number("seconds", 1...86_400).map { ContinuousClock.now + .seconds($0) }
-            node.log("\(call.caller.author) captures at \(port)")
+            call.caller.audit("a capture was started", port.logFields())
             return Reply(
                 status: 200, type: type,
                 headers: [
@@ -157,7 +158,7 @@ struct TrafficEndpoints {
                             remedy: "selvage describe port lists a machine's connections")
                     ])
             }
-            node.log("\(call.caller.author) ended \(tuple) of \(tenant)")
+            call.caller.audit("connection \(tuple) was terminated", ["tenant": "\(tenant)"])
             return HostsAnswer(items: ["\(tuple)"], silent: call.visible(silent))
         }
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Log
 import NIOCore
 import Synchronization
 
@@ -76,6 +77,7 @@ extension Replica {
                     if let error { return halt(error) }
                     logWriter.install(info) { [self] error in
                         if let error { return halt(error) }
+                        log.debug("snapshot installed", metadata: ["index": "\(info.position.index)"])
                         notify(.all)
                         loop.execute { [self] in
                             step(.installed(info))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Log
 import NIOCore
 import Topology
 
@@ -28,6 +29,8 @@ extension Replica {
         guard !target.isEmpty, Members(target) != Members(raft.members.list) else { return }
         let number = nextNumber
         nextNumber += 1
+        let members = target.map { "\(transport.name(of: $0.id)):\($0.role)" }.joined(separator: ",")
+        log.debug("changing the membership", metadata: ["members": "\(members)"])
         step(.change(target, number: number))
     }
 
@@ -38,7 +41,7 @@ extension Replica {
         promise.completeWithTask { [self] in
             let outcome = try await submit(configuration.bootstrap)
             if case .failed(_, let problems) = outcome {
-                log("error: the cluster could not be founded: \(problems.map(\.reason).joined(separator: "; "))")
+                log.error("cluster bootstrap failed: \(problems.map(\.reason).joined(separator: "; "))")
             }
         }
         promise.futureResult.whenComplete { [self] _ in isBootstrapping = false }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Linux
+import Log
 import NIOCore
 import Synchronization
 import Topology
@@ -96,6 +97,9 @@ extension Replica {
         submission.tried = .now()
         submission.tries += 1
         submissions[serial] = submission
+        log.debug(
+            "proposing a change",
+            metadata: ["leader": "\(transport.name(of: leader))", "attempt": "\(submission.tries)"])
         if leader == raft.id {
             enqueue(submission.bytes, .local(serial))
         } else {
@@ -108,11 +112,11 @@ extension Replica {
         do throws(MalformedBytes) {
             let transaction = try Transaction(decoding: bytes)
             guard voters.contains(node) || withState({ Replica.mayPropose(transaction, by: node, $0) }) else {
-                log("warning: refused a change from \(transport.name(of: node)): only voters may make it")
+                transport.warn("rejected a change that only voters may make", about: node)
                 return transport.send(.refusal(number: number, .forbidden), to: node, .urgent)
             }
         } catch {
-            log("warning: refused a change from \(transport.name(of: node)), which this version can't read: \(error)")
+            transport.warn("rejected a change that this version can't decode: \(error)", about: node)
             return transport.send(.refusal(number: number, .unsupportedCommand), to: node, .urgent)
         }
         enqueue(bytes, .remote(node, number))

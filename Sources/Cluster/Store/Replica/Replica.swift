@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Linux
+import Log
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -55,7 +56,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let logWriter: LogWriter
     let stateApplier: StateApplier
     let snapshots: SnapshotTransfers
-    let log: @Sendable (String) -> Void
+    let log: Logger
     package let epoch: UInt64
 
     // Confined to `loop`.
@@ -108,6 +109,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     /// The last entry that another node may acknowledge before this one has applied it. `.max` unless this node leads.
     let acknowledgedElsewhere = Atomic<LogIndex>(.max)
     let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
+    /// Called on the event loop when role, term or leader change. It must not block.
+    package let onLeadership = Hook<@Sendable (Status) -> Void>()
     private let leadership = Mutex<Status>(Status(role: .follower, term: 0, leader: nil))
 
     /// The node that made a proposal.
@@ -119,13 +122,12 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     }
 
     /// Opens the files of a member.
-    package init(_ configuration: Configuration, log: @escaping @Sendable (String) -> Void) throws {
+    package init(_ configuration: Configuration, log: Logger = Log.raft) throws {
         self.configuration = configuration
         self.log = log
-        alarms = AlarmBoard(log: log)
+        alarms = AlarmBoard()
         var files = try StoredFiles(
-            directory: configuration.directory, owner: configuration.identity, after: configuration.outdatedStart,
-            say: log)
+            directory: configuration.directory, owner: configuration.identity, after: configuration.outdatedStart)
         logWriter = try LogWriter(files)
         if files.isOnlyVoter, files.store == nil || !logWriter.isStartStored { files.applyLog() }
         if files.isOnlyVoter, files.isLogLost { watch.lostLog = (files.state.applied.index, WatchState.lostLogRounds) }
@@ -154,6 +156,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                 done: { [self] applied in
                     // Observers of the topology only wake threads, which clients needn't wait for.
                     let changes = StateChanges(applied)
+                    if log.logLevel <= .debug { applied.forEach(logApplied) }
                     if changes.cluster { notify(changes) }
                     if !answerAtOnce(applied) || hasReaders.load(ordering: .sequentiallyConsistent) {
                         loop.execute { [self] in self.applied(applied) }
@@ -204,7 +207,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         stateApplier.close()
         let deadline = ContinuousClock.now + .seconds(StoreLimits.syncSeconds)
         for thread in [logWriter.thread, stateApplier.thread] where !(await thread.join(until: deadline)) {
-            log("warning: the disk of \(configuration.directory) doesn't answer: stopping without it")
+            log.warning("the disk of \(configuration.directory) doesn't answer: stopping without it")
         }
         snapshots.stop()
     }
@@ -331,13 +334,18 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         acknowledgedElsewhere.store(status.role == .leader ? raft.last.index : .max, ordering: .releasing)
         if status.leader != nil { transport.isFresh = false }
         leadership.withLock { $0 = status }
+        onLeadership.closure?(status)
         if status.leader != announced?.leader || status.role != announced?.role {
             switch status.role {
-            case .leader: log("leads, term \(status.term)")
+            case .leader: log.info("elected leader", metadata: ["term": "\(status.term)"])
             case .follower:
-                log(
-                    status.leader.map { "follows \(transport.name(of: $0)), term \(status.term)" }
-                        ?? "warning: has no leader")
+                if let leader = status.leader {
+                    log.info(
+                        "following the leader",
+                        metadata: ["peer": "\(transport.name(of: leader))", "term": "\(status.term)"])
+                } else {
+                    log.warning("no leader", metadata: ["term": "\(status.term)"])
+                }
             default: break
             }
             announced = status

@@ -10,6 +10,7 @@ final class StateApplier: Sendable {
     /// Entries are applied in place, so that only values held by readers are copied. A reader waits for one entry at most.
     private let current: Mutex<ClusterState>
     private let appliedIndex: Atomic<LogIndex>
+    private let isFlushQueued = Atomic(false)
     let thread: DiskThread
     private let store: Box
     let history = History()
@@ -178,7 +179,12 @@ final class StateApplier: Sendable {
 
     /// Writes pending changes to the database. The log has them already, so they can wait and be written many at a time.
     func flushLater() {
-        thread.add { [self] in flush() }
+        // One request in the queue is enough. They would pile up behind a disk that hangs.
+        if isFlushQueued.exchange(true, ordering: .acquiringAndReleasing) { return }
+        thread.add { [self] in
+            isFlushQueued.store(false, ordering: .releasing)
+            flush()
+        }
     }
 
     /// Rows that the disk doesn't take stay pending, and the log keeps their entries.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Log
 
 /// The log and the state of a member, as a start finds them. A start writes nothing that it can do without, and mends what
 /// it can:
@@ -24,7 +25,7 @@ struct StoredFiles {
     private var newBase: SnapshotInfo?
     private let owner: PeerIdentity
 
-    init(directory: String, owner: PeerIdentity, after outdated: OutdatedStart?, say: (String) -> Void)
+    init(directory: String, owner: PeerIdentity, after outdated: OutdatedStart?)
         throws(StoreError)
     {
         logPath = directory + "/log.db"
@@ -36,15 +37,15 @@ struct StoredFiles {
             guard error.isDamage else { throw error }
             damage = error
         }
-        try readState(say)
+        try readState()
         if let damage {
             guard state.applied.index > 0 else { throw damage }
-            say("warning: \(logPath) is damaged or gone: a new log continues after entry \(state.applied.index)")
+            Log.raft.warning("\(logPath) is damaged or gone: a new log continues after entry \(state.applied.index)")
             isLogLost = true
             contents.hard = HardState(term: state.applied.term, isRestored: true)
             continueAfterState()
         }
-        try reconcile(say)
+        try reconcile()
         // The first members of a cluster aren't in any entry.
         if state.applied == contents.base.position { state.members = contents.base.members }
         if outdated?.isRestored == true { contents.hard.isRestored = true }
@@ -64,12 +65,12 @@ struct StoredFiles {
         }
     }
 
-    private mutating func readState(_ say: (String) -> Void) throws(StoreError) {
+    private mutating func readState() throws(StoreError) {
         // The state's thread makes a missing file, because that waits for the disk.
         guard Files.size(statePath) > 0 else { return }
         do throws(StoreError) { try loadState() } catch {
             guard error.isDamage else { throw error }
-            say("warning: \(error): the file is set aside as state.db.damaged, and built again")
+            Log.raft.warning("\(error): the file is set aside as state.db.damaged, and built again")
             Files.setAside(database: statePath)
         }
     }
@@ -103,13 +104,13 @@ struct StoredFiles {
     }
 
     /// Makes the log fit the state. Throws if they can't belong together.
-    private mutating func reconcile(_ say: (String) -> Void) throws(StoreError) {
+    private mutating func reconcile() throws(StoreError) {
         let base = contents.base.position
         if state.applied.index < base.index {
             guard !isOnlyVoter else { throw .lostState(statePath) }
-            say(
-                "warning: the state ends at entry \(state.applied.index), and the log begins at \(base.index + 1): "
-                    + "this node fetches both from the leader")
+            Log.raft.warning(
+                "the state is older than the log: fetching both from the leader",
+                metadata: ["applied": "\(state.applied.index)", "first": "\(base.index + 1)"])
             contents.hard.isRestored = true
             return continueAfterState()
         }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Glibc
+import Log
 import NIOCore
 import NIOPosix
 import TLS
@@ -172,7 +173,7 @@ final class PeerLink {
         for buffer in lanes[index].queue { lanes[index].queuedBytes -= buffer.readableBytes }
         lanes[index].queue.removeAll()
         if !logged.contains(reason) {
-            transport.log("warning: to \(transport.name(of: id)): \(reason)")
+            transport.warn("connection failed: \(reason)", about: id)
             logged = logged.suffix(Self.rememberedReasons - 1) + [reason]
         }
         failure = reason

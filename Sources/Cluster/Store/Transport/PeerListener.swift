@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Linux
+import Log
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -21,7 +22,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     private var ledgers: [NodeID: StartLedger] = [:]
     /// The latest refused connections with reasons, newest last.
     private(set) var recentRefusals: [String] = []
-    private var logBudget = LogBudget()
+    private lazy var refusalLog = RateLimitedLogger(transport.log)
 
     init(_ transport: PeerTransport) { self.transport = transport }
 
@@ -161,12 +162,10 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     func refused(source: String, node: NodeID?, _ reason: String) {
         transport.counters.refused += 1
         let who = node.map { "\(transport.name(of: $0)) at \(source)" } ?? source
-        let line = printable("refused \(who): \(reason)", limit: LogBudget.lineBytes)
+        let line = printable("refused \(who): \(reason)", limit: RateLimitedLogger.maxMessageBytes)
         // Report repeated refusals only once.
         if recentRefusals.last != line {
-            if let text = logBudget.line(line, from: source, now: monotonicNanoseconds()) {
-                transport.log("warning: " + text)
-            }
+            refusalLog.warning("\(line)", key: source, metadata: ["source": "\(source)"])
             recentRefusals.append(line)
             if recentRefusals.count > 20 { recentRefusals.removeFirst() }
         }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Linux
+import Log
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -33,7 +34,8 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     var certificates: [NodeID: CertificateRecord] = [:]
     let clock = ClusterClock()
     var counters = TransportCounters()
-    let log: @Sendable (String) -> Void
+    let log: Logger
+    private let peerWarnings: RateLimitedLogger
 
     private var addresses = PeerAddresses()
     /// See ``PeerAddresses/moved``; for other threads.
@@ -76,7 +78,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
 
     init(
         loop: any EventLoop, own: PeerIdentity, epoch: UInt64, run: UInt64, program: String,
-        credentials: PeerCredentials, log: @escaping @Sendable (String) -> Void
+        credentials: PeerCredentials, log: Logger
     ) {
         self.loop = loop
         self.own = own
@@ -85,6 +87,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         self.program = program
         self.credentials = credentials
         self.log = log
+        peerWarnings = RateLimitedLogger(log)
     }
 
     // MARK: - Addresses
@@ -166,8 +169,8 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     /// Another node has refused the number of this start.
     func outdated(_ start: OutdatedStart, by id: NodeID) {
         guard start.latest >= epoch, let handler = onOutdatedStart.take() else { return }
-        log(
-            "warning: \(name(of: id)) knows start \(start.latest) of this node, and this is start \(epoch): starting again"
+        log.warning(
+            "\(name(of: id)) knows start \(start.latest) of this node, and this is start \(epoch): starting again"
         )
         handler(start)
     }
@@ -236,8 +239,12 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         return .milliseconds(Int64.random(in: Int64(bound / 2)...Int64(bound), using: &random))
     }
 
+    func warn(_ message: Logger.Message, about id: NodeID) {
+        peerWarnings.warning(message, key: name(of: id), metadata: ["peer": "\(name(of: id))"])
+    }
+
     func connected(_ id: NodeID) {
-        log("connected to \(name(of: id))")
+        log.info("connected to \(name(of: id))", metadata: ["peer": "\(name(of: id))"])
         listener.confirm(id)
         onConnected?(id)
     }
@@ -317,7 +324,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
                 onMessage?(message)
             } catch {
                 counters.malformed += 1
-                log("warning: can't read a message from \(name(of: id)): \(error)")
+                warn("can't decode a message: \(error)", about: id)
             }
         case .proposal(let number, let bytes): onProposal?(id, number, bytes)
         case .refusal(let number, let refusal): onRefusal?(number, refusal)

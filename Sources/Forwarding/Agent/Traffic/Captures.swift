@@ -38,8 +38,8 @@ package final class Captures: Sendable {
     private static let leaseNanoseconds: UInt64 = 3_000_000_000
 
     private let captures = Mutex<[UInt32: Capture]>([:])
-    /// Yields when a capture begins.
-    package let beginnings = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    /// Called when a capture begins. It must not block.
+    package let onBegin = Hook<@Sendable () -> Void>()
 
     package init() {}
 
@@ -52,7 +52,7 @@ package final class Captures: Sendable {
                 let own = captures.values.count { $0.port.device.tenant == port.device.tenant }
                 guard captures.count < Self.most.inAll, own < Self.most.ofTenant else { return nil }
                 captures[id] = Capture(port: port, batch: Batch(start: received))
-                beginnings.continuation.yield()
+                onBegin.closure?()
             }
             guard var capture = captures[id], capture.port == port else { return nil }
             let done = min(capture.batch.frames.count, max(0, received - capture.batch.start))

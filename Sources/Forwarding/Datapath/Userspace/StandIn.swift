@@ -2,6 +2,7 @@
 import CLinux
 import Glibc
 import Linux
+import Log
 
 /// A process that forwards by the userspace engine's flows while its node restarts, as a kernel datapath does by itself. It is a
 /// copy of the stopping node (fork(2)), with nothing but the ports' sockets and the packet threads. Packets without a flow are
@@ -14,7 +15,6 @@ import Linux
 package struct StandIn: Sendable {
     private let socket: String
     private let nodeFile: String
-    private let say: @Sendable (String) -> Void
 
     /// Time for which a stand-in waits for the next node, seconds. Other hosts wait as long before they take a stopped host for dead.
     static let patience: Int32 = 30
@@ -25,9 +25,8 @@ package struct StandIn: Sendable {
     ///   - socket: path where the stand-in listens.
     ///   - nodeFile: a file that every node opens when it starts. Versions that don't know stand-ins don't connect first, so a
     ///     stand-in ends at once when the file is opened, or removed.
-    ///   - say: receives lines for the log.
-    package init(socket: String, nodeFile: String, say: @escaping @Sendable (String) -> Void) {
-        (self.socket, self.nodeFile, self.say) = (socket, nodeFile, say)
+    package init(socket: String, nodeFile: String) {
+        (self.socket, self.nodeFile) = (socket, nodeFile)
     }
 
     /// The next node's connection to a stand-in, which forwards for as long as the connection is open.
@@ -80,9 +79,9 @@ package struct StandIn: Sendable {
                 close(listener.number)
                 _exit(0)
             }
-            say("process \(process) forwards until a node starts again, for \(Self.patience) s at most")
+            Log.datapath.info("process \(process) forwards until a node starts again, for \(Self.patience) s at most")
         } catch {
-            say("warning: nothing forwards until a node starts again: \(error)")
+            Log.datapath.warning("nothing forwards until a node starts again: \(error)")
         }
     }
 

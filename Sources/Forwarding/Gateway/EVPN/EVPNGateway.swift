@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Log
 import Topology
 import Wire
 
@@ -18,11 +19,10 @@ package final class EVPNGateway: Sendable {
     ///
     /// - Parameters:
     ///   - directory: directory for their files.
-    ///   - say: receives messages for operators.
-    package init(_ plan: EVPNPlan, directory: String, say: @escaping @Sendable (String) -> Void) throws {
+    package init(_ plan: EVPNPlan, directory: String) throws {
         try makeDirectory(directory)
         files = "\(directory)/evpn"
-        thread = try DaemonThread(Orders(plan: plan)) { say("warning: EVPN: \($0)") }
+        thread = try DaemonThread(Orders(plan: plan)) { Log.gateway.warning("EVPN: \($0)") }
         try thread.start("sel-evpn") { [files] thread in
             var run = EVPNRun(files: files)
             while !thread.isClosed {

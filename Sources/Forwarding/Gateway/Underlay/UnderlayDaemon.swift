@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import Log
 import Topology
 
 /// Routing daemon of the host itself. It announces the host's addresses and learns those of other hosts. Its configuration is a file of the
@@ -15,17 +16,16 @@ package final class UnderlayDaemon: Sendable {
     ///
     /// - Parameters:
     ///   - directory: directory for the daemon's files. It may hold those of an earlier run.
-    ///   - say: receives messages for operators.
     /// - Throws: ``SystemError``, or the reason for the daemon not running.
-    package init(_ plan: UnderlayPlan, directory: String, say: @escaping @Sendable (String) -> Void) throws {
+    package init(_ plan: UnderlayPlan, directory: String) throws {
         daemon = try UnderlayProcess(directory)
-        thread = try DaemonThread(plan) { say("warning: underlay: \($0)") }
+        thread = try DaemonThread(plan) { Log.gateway.warning("underlay: \($0)") }
         let first = try UnderlayRun(plan, daemon)
         thread.publish(first.status)
         try thread.start("sel-underlay") { thread in
             var run = first
             while !thread.isClosed {
-                run.step(say: say)
+                run.step()
                 thread.publish(run.status)
                 run.wait(thread.waker)
             }
@@ -56,9 +56,9 @@ package final class UnderlayDaemon: Sendable {
     }
 
     /// Ends a daemon that an earlier run left, and removes the host addresses that were added for it. Does nothing without such a daemon.
-    package static func end(directory: String, say: (String) -> Void) {
+    package static func end(directory: String) {
         guard access(directory, F_OK) == 0, let daemon = try? UnderlayProcess(directory) else { return }
-        say("underlay: the daemon of an earlier run ends, because no underlay is configured now")
+        Log.gateway.info("underlay: the daemon of an earlier run ends, because no underlay is configured now")
         daemon.end()
     }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
 import Linux
+import Log
 import Netlink
 import Topology
 import Wire
@@ -57,7 +58,7 @@ struct UnderlayRun: Sendable {
                 .map { PeerStatus($0, problem: "no card has an address in its network") })
     }
 
-    mutating func step(say: (String) -> Void) {
+    mutating func step() {
         let (wasRunning, now) = (isRunning, monotonicNanoseconds())
         isRunning = daemon.runs
         if isRunning {
@@ -65,7 +66,7 @@ struct UnderlayRun: Sendable {
             if !wasRunning { supervisor.started(now: now) }
             followCards()
         } else if wasRunning {
-            say("warning: the routing daemon of the host ended, and is started again")
+            Log.gateway.warning("the routing daemon of the host ended, and is started again")
             supervisor.ended(now: now)
         } else if supervisor.mayStart(now: now) {
             do { try start(isRecovering: true) } catch {

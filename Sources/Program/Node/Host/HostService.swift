@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Controllers
 import Fabric
 import FlowState
 import FlowTables
@@ -18,8 +19,13 @@ import Wire
 ///
 /// A round reads the host, makes a `HostPlan` if anything differs, and has `HostReconciler` apply it.
 final class HostService: NodeService {
-    private let context: NodeContext
+    private let replica: Replica
+    private let agent: Agent
+    private let runtime: ControllerRuntime
+    private let hostThread: SerialThread
     private let others: OtherHosts
+    private let identity: NodeDirectory.Identity
+    private let switchesFile: String
     private struct Progress {
         var reconciler: HostReconciler?
         var wishes: (revision: UInt64, value: HostWishes)?
@@ -32,46 +38,45 @@ final class HostService: NodeService {
     private let latest = Mutex<(plan: HostPlan, outcome: HostReconciler.Outcome)?>(nil)
     /// Waits for `nft`, which may hang.
     private let worker: SerialThread
-    private let isScheduled = Atomic(false)
     private let isStopping = Atomic(false)
     /// The revision of the topology that the last round had.
     private let handled = Atomic<UInt64>(0)
-    /// Time between questions to the other hosts.
-    private static let surveyInterval = Duration.seconds(2)
+    private static let awaited = Trigger("host network")
 
-    init(_ context: NodeContext) throws {
-        self.context = context
-        others = OtherHosts(context)
+    init(
+        replica: Replica, agent: Agent, runtime: ControllerRuntime, hostThread: SerialThread, others: OtherHosts,
+        identity: NodeDirectory.Identity, switchesFile: String
+    ) throws {
+        (self.replica, self.agent, self.runtime, self.hostThread) = (replica, agent, runtime, hostThread)
+        (self.others, self.identity, self.switchesFile) = (others, identity, switchesFile)
         worker = try SerialThread("sel-network")
     }
 
     /// Services that listen on an attachment's address start after the node. So it waits for the first round, unless `nft` hangs.
     func start() throws {
         let waker = try Waker()
-        updateSoon()
+        worker.add { [self] in reconcile() }
         worker.add { waker.wake() }
         waker.wait(until: monotonicNanoseconds() + HostTool.slowSeconds * 1_000_000_000)
     }
 
-    func run() async {
-        await withDiscardingTaskGroup { group in
-            group.addTask { [self] in
-                repeat { if hasWays { await others.ask() } } while await Beat.next(Self.surveyInterval)
-            }
-            while await Beat.next(.seconds(1)) { updateSoon() }
-        }
+    var controllers: [Controller] {
+        [
+            Controller("host-network", on: [Self.awaited], every: .seconds(1), thread: worker) { [self] _ in reconcile()
+            }.with(initialDelay: .seconds(1)),
+            Controller("host-addresses", every: .seconds(2)) { [self] _ in if hasWays { await others.ask() } },
+        ]
+    }
+
+    func register(in router: inout PeerRouter) {
+        router.handle(PeerCalls.exposure) { [self] _, _ in try await exposure() }
     }
 
     func withdraw() { isStopping.store(true, ordering: .relaxed) }
 
-    /// Waits for the round in progress. The thread stays, because a late request may still add a job.
-    func stop() {
-        let done = BlockingPromise<Bool>()
-        worker.add { done.put(true) }
-        _ = done.take()
-    }
+    func stop() { worker.finish() }
 
-    private var hasWays: Bool { context.replica.state.topology.routers.values.contains { $0.outside == .hosts } }
+    private var hasWays: Bool { replica.state.topology.routers.values.contains { $0.outside == .hosts } }
 
     // MARK: - Requests
 
@@ -85,35 +90,35 @@ final class HostService: NodeService {
             if let own = plan.shortfalls.first(where: {
                 $0.isRefusal && ["\(port.path)", port.interface].contains($0.subject)
             }) {
-                throw MachineError(.inUse, context.name, own.cause, own.remedy)
+                throw MachineError(.inUse, agent.host, own.cause, own.remedy)
             }
             if let failure = outcome.failures[port.interface ?? ""] ?? outcome.failure {
-                throw MachineError(.invalid, context.name, printable(failure, limit: 400), "mend that, and try again")
+                throw MachineError(.invalid, agent.host, printable(failure, limit: 400), "mend that, and try again")
             }
         }
     }
 
     /// Has ways out and their published ports follow the topology, for a caller who waits for a change.
     func catchUp(seconds: Double) async -> Bool {
-        let revision = context.replica.state.topology.revision
+        let revision = replica.state.topology.revision
         guard hasWays else { return true }
         if !others.areKnown { await others.ask() }
         let deadline = ContinuousClock.now + .seconds(seconds)
-        if handled.load(ordering: .relaxed) < revision { updateSoon() }
+        if handled.load(ordering: .relaxed) < revision { runtime.fire(Self.awaited) }
         while handled.load(ordering: .relaxed) < revision {
             guard .now < deadline, (try? await Task.sleep(for: .milliseconds(2))) != nil else { return false }
         }
         return true
     }
 
-    func exposure() async throws -> Exposure {
+    private func exposure() async throws -> Exposure {
         let plan = latest.withLock { $0?.plan }
         if let plan, !plan.wishes.isEmpty { return plan.exposure }
-        return try await context.hostThread.run { Exposure(try HostState(RouteNetlink()), forwards: []) }
+        return try await hostThread.run { Exposure(try HostState(RouteNetlink()), forwards: []) }
     }
 
     func takenPorts(_ transport: PublishedPort.Transport) async throws -> [PublishedPort] {
-        let servers = try await context.hostThread.run { try Listener.all(ipProtocol: transport.number) }
+        let servers = try await hostThread.run { try Listener.all(ipProtocol: transport.number) }
         return servers.map {
             PublishedPort(transport, address: $0.address, ports: PortRange($0.port, $0.port), target: $0.port)
         }
@@ -129,43 +134,39 @@ final class HostService: NodeService {
 
     // MARK: - Rounds
 
-    private func updateSoon() {
-        if isScheduled.exchange(true, ordering: .acquiringAndReleasing) { return }
-        worker.add { [self] in
-            isScheduled.store(false, ordering: .releasing)
-            if isStopping.load(ordering: .relaxed) { return }
-            do { try round(inspects: true) } catch {
-                context.alarms.set(
-                    .legs, Alarm(.legs, "the host's network doesn't change: \(error)", remedy: "mend that"))
-            }
+    @available(*, noasync)
+    private func reconcile() {
+        do { try round(inspects: true) } catch {
+            replica.alarms.set(
+                .legs, Alarm(.legs, "the host's network doesn't change: \(error)", remedy: "fix the cause"))
         }
     }
 
     /// Raises an alarm, which the end of the round replaces. Returns whether to go on waiting.
     private func noteHang(of program: String) -> Bool {
         let cause = "\(program) hangs, so the host's attachments, ways out and published ports don't change"
-        context.alarms.raise(Alarm(.legs, about: "nft", cause, remedy: "look for a program that keeps nftables busy"))
+        replica.alarms.raise(Alarm(.legs, about: "nft", cause, remedy: "look for a program that keeps nftables busy"))
         return !isStopping.load(ordering: .relaxed)
     }
 
     @available(*, noasync)
     private func round(inspects: Bool) throws {
-        let topology = context.replica.state.topology
+        let topology = replica.state.topology
         try progress.withLock { progress in
             var reconciler =
                 progress.reconciler
                 ?? HostReconciler(
-                    prefixes: HostWishes.prefixes, file: context.configuration.switchesFile,
+                    prefixes: HostWishes.prefixes, file: switchesFile,
                     tool: HostTool { [unowned self] in noteHang(of: $0) })
             defer { progress.reconciler = reconciler }
             let known = progress.wishes?.revision == topology.revision ? progress.wishes?.value : nil
-            let wishes = known ?? HostWishes(topology, host: context.name)
+            let wishes = known ?? HostWishes(topology, host: agent.host)
             progress.wishes = (topology.revision, wishes)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             let last = latest.withLock { $0?.plan }
             if wishes.isEmpty, last?.wishes == wishes, reconciler.isIdle {
-                return progress.damage.show([], on: context.alarms)
+                return progress.damage.show([], on: replica.alarms)
             }
             var surroundings = surroundings(of: wishes, try reconciler.survey(), &progress)
             surroundings.otherHosts = areOthersKnown ? others.all : nil
@@ -173,9 +174,9 @@ final class HostService: NodeService {
             let plan = (isSame ? last : nil) ?? HostPlan(wishes, in: surroundings)
             let outcome = try reconciler.apply(plan.network, to: surroundings.state, inspects: inspects)
             latest.withLock { $0 = (plan, outcome) }
-            progress.damage.show(outcome.reports, on: context.alarms)
+            progress.damage.show(outcome.reports, on: replica.alarms)
             let alarms = plan.alarms(after: outcome)
-            for kind in HostPlan.alarmKinds { context.alarms.set(kind, alarms.filter { $0.kind == kind }) }
+            for kind in HostPlan.alarmKinds { replica.alarms.set(kind, alarms.filter { $0.kind == kind }) }
         }
     }
 
@@ -190,7 +191,7 @@ final class HostService: NodeService {
         surroundings.listeners.formUnion(ownPorts)
         for path in wishes.machines {
             surroundings.leases[path] = Transit.families.compactMap {
-                context.agent.state.leasedAddress(at: .port(path), family: $0)
+                agent.state.leasedAddress(at: .port(path), family: $0)
             }
         }
         if hasWays {
@@ -202,7 +203,6 @@ final class HostService: NodeService {
 
     /// The node's own ports. The first round comes before it listens.
     private var ownPorts: [Listener] {
-        let identity = context.identity
         let uses = [
             (IPProtocol.tcp, identity.peerAddress), (IPProtocol.udp, identity.peerAddress),
             (IPProtocol.tcp, identity.apiAddress),

@@ -13,13 +13,16 @@ import Wire
 /// The addresses and published ports of the other hosts, which ways out depend on. A host whose node is stopped still has its
 /// services, so addresses are kept on disk.
 final class OtherHosts: Sendable {
-    private let context: NodeContext
+    private let replica: Replica
+    private let rpc: PeerClient
+    private let file: String
+    private let fileThread: SerialThread
     /// By name; `nil` until all nodes were asked once.
     private let known: Mutex<[String: Exposure]?>
 
-    init(_ context: NodeContext) {
-        self.context = context
-        let text = shortText(of: context.configuration.directory.hostAddressesFile, atMost: 4 << 20)
+    init(replica: Replica, rpc: PeerClient, file: String, fileThread: SerialThread) {
+        (self.replica, self.rpc, self.file, self.fileThread) = (replica, rpc, file, fileThread)
+        let text = shortText(of: file, atMost: 4 << 20)
         known = Mutex(
             text.flatMap { text in
                 DroppedErrors.attempt("the addresses of other hosts are learned again") {
@@ -35,7 +38,7 @@ final class OtherHosts: Sendable {
 
     var all: [Exposure] {
         let known = known.withLock { $0 } ?? [:]
-        return context.replica.state.nodes.values.sorted { $0.name < $1.name }.map { node in
+        return replica.state.nodes.values.sorted { $0.name < $1.name }.map { node in
             var exposure = known[node.name] ?? .blank
             if let address = splitAddress(node.peerAddress).flatMap({ IPAddress($0.host) }) {
                 exposure.addresses.insert(address)
@@ -45,23 +48,17 @@ final class OtherHosts: Sendable {
     }
 
     func ask() async {
-        let nodes = context.replica.state.nodes
-        let answers = await context.askOthers(nodes.keys, .exposure, seconds: 1)
+        let nodes = replica.state.nodes
+        let answers = await rpc.callAll(nodes.keys, PeerCalls.exposure, ())
         let before = known.withLock { $0 }
         var now: [String: Exposure] = [:]
-        for node in nodes.values {
-            let answer = answers[node.id].flatMap { bytes in
-                DroppedErrors.attempt("machines may reach new addresses of a host") {
-                    try Exposure(checking: Value(json: bytes), as: node.name)
-                }
-            }
-            now[node.name] = answer ?? before?[node.name]
-        }
+        for node in nodes.values { now[node.name] = answers[node.id] ?? before?[node.name] }
         known.withLock { $0 = now }
         if now == before { return }
         let bytes = Value(.object(now.map { Value.Member($0.key, $0.value.value(.api)) })).json
-        context.fileThread.add { [file = context.configuration.directory.hostAddressesFile] in
-            DroppedErrors.attempt("the addresses of other hosts aren't kept") { try Files.replace(file, bytes) }
+        let effect: StaticString = "the addresses of other hosts aren't kept"
+        DroppedErrors.attempt(effect) {
+            try fileThread.offer { [file] in DroppedErrors.attempt(effect) { try Files.replace(file, bytes) } }
         }
     }
 }

@@ -5,7 +5,6 @@ import Datapath
 import Diagnosis
 import Doctor
 import Endpoints
-import FoundationEssentials
 import Founding
 import Gossip
 import Linux
@@ -14,27 +13,32 @@ import Synchronization
 import Wire
 
 /// Measures this host and its paths to all other nodes, for `selvage doctor`.
-final class NodeExaminer: Sendable {
-    private let context: NodeContext
-    private let keys: KeyService
+final class NodeExaminer: NodeService {
+    private let replica: Replica
+    private let agent: Agent
+    private let rpc: PeerClient
+    private let keys: TunnelKeyService
+    private let identity: NodeDirectory.Identity
+    private let configuration: NodeConfiguration
     private let listener = ProbeListener()
     /// The examination in progress. Requests that come meanwhile share its result, which bounds probes and threads.
     private let current = Mutex<Task<HostFacts, Never>?>(nil)
 
-    init(_ context: NodeContext, _ keys: KeyService) {
-        self.context = context
-        self.keys = keys
+    init(
+        replica: Replica, agent: Agent, rpc: PeerClient, keys: TunnelKeyService, identity: NodeDirectory.Identity,
+        configuration: NodeConfiguration
+    ) {
+        (self.replica, self.agent, self.rpc) = (replica, agent, rpc)
+        (self.keys, self.identity, self.configuration) = (keys, identity, configuration)
     }
 
     /// Has a node of the cluster examine its host.
     func examine(_ node: NodeRecord) async throws -> HostFacts {
-        if node.id == context.replica.id { return await examine() }
+        if node.id == replica.id { return await examine() }
         do {
             // A short request first, so that a node that is down doesn't cost the time of a whole examination.
-            _ = try await ask(node.id, toHear: ProbeWatch.greeting)
-            let seconds = DoctorLimits.examinationSeconds
-            return try JSONDecoder().decode(
-                HostFacts.self, from: Data(try await context.ask(node.id, .examine, seconds: seconds)))
+            _ = try await rpc.call(node.id, PeerCalls.listenForProbes, ProbeWatch.greeting)
+            return try await rpc.call(node.id, PeerCalls.examine, ())
         } catch let error as StoreRefusal {
             guard case .remote = error else {
                 throw APIError(502, "unreachable", "A node can't be reached", briefly(error))
@@ -58,23 +62,14 @@ final class NodeExaminer: Sendable {
         return await task.value
     }
 
-    /// Answers `PeerMethod.examine`.
-    func answerExamine() async throws -> [UInt8] { Array(try JSONEncoder().encode(await examine())) }
-
-    /// Answers `PeerMethod.hearProbes`.
-    func answerHear(_ request: [UInt8]) throws -> [UInt8] {
-        Array(try JSONEncoder().encode(listener.hear(try JSONDecoder().decode(ProbeWatch.self, from: Data(request)))))
-    }
-
-    private func ask(_ node: NodeID, toHear watch: ProbeWatch) async throws -> Hearing {
-        let request = Array(try JSONEncoder().encode(watch))
-        let answer = try await context.ask(node, .hearProbes, request, seconds: DoctorLimits.answerSeconds)
-        return try JSONDecoder().decode(Hearing.self, from: Data(answer))
+    func register(in router: inout PeerRouter) {
+        router.handle(PeerCalls.examine) { [self] _, _ in await examine() }
+        router.handle(PeerCalls.listenForProbes) { [listener] watch, _ in listener.hear(watch) }
     }
 
     private func measure() async -> HostFacts {
-        let state = context.replica.state
-        let port = splitAddress(context.identity.peerAddress)?.port ?? 0
+        let state = replica.state
+        let port = splitAddress(identity.peerAddress)?.port ?? 0
         async let host = survey(state).measure()
         let paths = await destinations(state)
             .concurrentMap { [self] destination in
@@ -82,7 +77,7 @@ final class NodeExaminer: Sendable {
                     guard let node = destination.node else {
                         throw StoreRefusal.unreachable(destination.name, LinkFailure("no ID"))
                     }
-                    return try await ask(node, toHear: watch)
+                    return try await rpc.call(node, PeerCalls.listenForProbes, watch)
                 }
             }
         var facts = await host
@@ -92,8 +87,8 @@ final class NodeExaminer: Sendable {
 
     /// The other nodes, with what only a running node knows of the tunnels to them.
     private func destinations(_ state: ClusterState) -> [Destination] {
-        let down = Set(context.agent.tunnels().filter { $0.state == .down }.map(\.remote))
-        return Destination.others(than: context.name, in: state, first: context.identity.peers).map { destination in
+        let down = Set(agent.tunnels().filter { $0.state == .down }.map(\.remote))
+        return Destination.others(than: agent.host, in: state, first: identity.peers).map { destination in
             var destination = destination
             for (index, tunnel) in destination.tunnels.enumerated() {
                 guard let remote = IPAddress(tunnel.remote) else { continue }
@@ -107,16 +102,16 @@ final class NodeExaminer: Sendable {
     }
 
     private func survey(_ state: ClusterState) async -> HostSurvey {
-        let directory = context.configuration.directory
-        var survey = HostSurvey(name: context.name, stage: .running, directory: directory.path)
-        survey.include(state.topology, peerAddress: context.identity.peerAddress)
+        let directory = configuration.directory
+        var survey = HostSurvey(name: agent.host, stage: .running, directory: directory.path)
+        survey.include(state.topology, peerAddress: identity.peerAddress)
         survey.credentials = { (try directory.credential().certificate, try directory.authorities()) }
         survey.kernel = KernelFacts(
-            hasOpenVSwitch: context.configuration.datapath == .userspace ? nil : context.agent.datapath.kind == .kernel)
+            hasOpenVSwitch: configuration.datapath == .userspace ? nil : agent.datapath.kind == .kernel)
         // A node that runs has its other ports.
-        let lacksTunnel = await Blocking.run(seconds: 1) { [context] in context.agent.tunnelProblem != nil } ?? false
+        let lacksTunnel = await Blocking.run(seconds: 1) { [self] in agent.tunnelProblem != nil } ?? false
         survey.ports = HostSurvey.ports(
-            peer: nil, api: nil, hasVXLAN: lacksTunnel && HostSurvey.hasVXLAN(context.name, in: state.topology))
+            peer: nil, api: nil, hasVXLAN: lacksTunnel && HostSurvey.hasVXLAN(agent.host, in: state.topology))
         return survey
     }
 }

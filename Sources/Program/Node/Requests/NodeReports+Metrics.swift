@@ -3,6 +3,7 @@ import API
 import Agent
 import Answers
 import Consensus
+import Controllers
 import Datapath
 import Endpoints
 import Fabric
@@ -36,6 +37,7 @@ extension NodeReports {
             "selvage_questions_refused_total", "Questions to the node that were refused because too many waited.",
             threads.refused)
         if let status { writeAgreement(status, &text) }
+        writeControllers(&text)
         writePackets(&text)
         writeState(&text)
         writeReplication(&text)
@@ -72,12 +74,23 @@ extension NodeReports {
             ])
         text.counter(
             "selvage_api_refusals_total", "Requests that the API refused with 401 or 403, and failed TLS handshakes.",
-            context.refusals.count)
+            refusals.count)
         text.gauge("selvage_alarms", "Active alarms.", status.alarms.count)
-        let raised = Dictionary(grouping: context.alarms.all, by: \.kind)
+        let raised = Dictionary(grouping: replica.alarms.all, by: \.kind)
         text.gauge(
             "selvage_problems", "Problems that selvage status shows, by kind.",
             Alarm.Kind.allCases.map { .init(raised[$0]?.count ?? 0, ("kind", $0.rawValue)) })
+    }
+
+    private func writeControllers(_ text: inout MetricsText) {
+        let all = runtime.metrics
+        func each(_ value: (ControllerMetrics) -> Double) -> [MetricsText.Sample] {
+            all.map { .init(value($0), [("controller", $0.name)]) }
+        }
+        text.counter("selvage_controller_passes_total", "Completed passes of a controller.", each { Double($0.passes) })
+        text.counter("selvage_controller_failures_total", "Passes that failed.", each { Double($0.failures) })
+        text.counter("selvage_controller_seconds_total", "Duration of passes.", each { $0.duration / .seconds(1) })
+        text.counter("selvage_thread_queue_overflows_total", "Jobs that found a queue full.", SerialThread.overflows)
     }
 
     private func writePackets(_ text: inout MetricsText) {

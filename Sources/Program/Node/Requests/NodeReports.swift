@@ -2,7 +2,9 @@
 import API
 import Agent
 import Answers
+import Controllers
 import Encryption
+import Endpoints
 import Gateway
 import Linux
 import Store
@@ -11,20 +13,23 @@ import Wire
 
 /// The services that diagnostic questions and metrics read.
 struct NodeReports: ReportSource {
-    let context: NodeContext
-    let follower: Follower
+    let replica: Replica
+    let agent: Agent
+    let runtime: ControllerRuntime
+    let refusals: RefusalLog
+    let applier: TopologyApplier
     let flowState: any ReplicationSource
     let gateway: GatewayService
-    let machines: MachineService
+    let machines: MACLearningService
     let exporter: FlowExporter
     let host: HostService
-    let keys: KeyService
+    let keys: TunnelKeyService
     let threads: ReportThreads
+    /// Monotonic nanoseconds.
+    let started: UInt64
 
-    var agent: Agent { context.agent }
-    var replica: Replica { context.replica }
-    var revision: UInt64 { follower.applied }
-    var uptimeSeconds: Double { Double(monotonicNanoseconds() - context.started) / 1e9 }
+    var revision: UInt64 { applier.applied }
+    var uptimeSeconds: Double { Double(monotonicNanoseconds() - started) / 1e9 }
     var machineProblems: [PortPath: String] { machines.problems }
     var tunnelKeys: [InnerAddresses: KeyExchange.Status] { keys.statuses }
     func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }

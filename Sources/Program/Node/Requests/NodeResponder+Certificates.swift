@@ -11,7 +11,7 @@ import Topology
 
 /// Requests that concern certificates and secrets.
 extension NodeResponder {
-    /// Starts to replace the secret that encrypts flow state. ``StateService/keepSecrets()`` completes it.
+    /// Starts to replace the secret that encrypts flow state. ``FlowStateKeyController`` completes it.
     func rotateStateSecret(by caller: Caller) async throws {
         try await replica.barrier()
         let state = replica.state
@@ -24,7 +24,7 @@ extension NodeResponder {
         guard state.nodes[replica.id]?.role == .voter else {
             throw StoreRefusal.refused("\(name) isn't a voter", "ask a voter; selvage cluster list shows them")
         }
-        try await flowState.installSecret(state, caller: caller.author)
+        try await stateKeys.installSecret(state, caller: caller.author)
     }
 
     /// Starts to replace the signing authority. ``AuthorityRotation`` completes it.
@@ -90,7 +90,7 @@ extension NodeResponder {
     func isKeyKept(_ authority: AuthorityRecord, without left: NodeID? = nil) async -> Bool {
         if left != replica.id, certificates.hasKey(authority.fingerprint) { return true }
         for other in replica.state.nodes.values where other.id != replica.id && other.id != left {
-            if (try? await context.ask(other.id, .hasKey, Array(authority.fingerprint.utf8))) == [1] { return true }
+            if (try? await rpc.call(other.id, PeerCalls.hasCAKey, authority.fingerprint)) == true { return true }
         }
         return false
     }
@@ -104,7 +104,7 @@ extension NodeResponder {
             throw APIError(
                 .invalid, [Problem(request.role, "isn't a role", remedy: "use viewer, tenant:NAME or operator")])
         }
-        let client = ClientIdentity(cluster: context.identity.cluster, name: request.name, role: role)
+        let client = ClientIdentity(cluster: identity.cluster, name: request.name, role: role)
         let certificate: Certificate
         do {
             certificate = try certificates.sign(
@@ -121,7 +121,7 @@ extension NodeResponder {
                 authority: signer?.fingerprint ?? "", notAfter: certificate.notAfter)
             try await submit([.addClient(record)], by: caller)
         }
-        log("certificate \(client.name) (\(role)) with serial \(certificate.serial) was issued by \(caller.author)")
+        caller.audit("certificate \(client.name) (\(role)) with serial \(certificate.serial) was issued")
         return ClientCertificateAnswer(
             certificate: try certificate.pem(), authorities: state.authorities.values.map(\.certificate).joined(),
             serial: certificate.serial)

@@ -4,7 +4,6 @@ import Agent
 import Consensus
 import Datapath
 import Endpoints
-import FoundationEssentials
 import Store
 import Synchronization
 import Topology
@@ -16,7 +15,7 @@ extension NodeResponder {
         var pending: [String: Task<[String: String]?, Never>] = [:]
         for host in Set(bindings.map(\.place.host)) {
             if host == name {
-                vital[host] = context.agent.vitalInterfaces
+                vital[host] = agent.vitalInterfaces
                 continue
             }
             switch vitalInterfaces.lookUp(host, ask: { await askVitalInterfaces(of: host) }) {
@@ -36,34 +35,23 @@ extension NodeResponder {
 
     /// `nil` if the host has no node, or one that doesn't answer, or one of an older version.
     private func askVitalInterfaces(of host: String) async -> [String: String]? {
-        guard let node = replica.state.node(named: host),
-            let bytes = try? await context.ask(node.id, .vitalInterfaces, seconds: 1)
-        else { return nil }
-        return try? JSONDecoder().decode([String: String].self, from: Data(bytes))
+        guard let node = replica.state.node(named: host) else { return nil }
+        return try? await rpc.call(node.id, PeerCalls.vitalInterfaces, ())
     }
 
     func release(_ interface: String, on host: String) async throws -> Bool {
-        let outcome: ReleaseOutcome
-        if host == name {
-            outcome = try await releaseHere(interface)
-        } else {
-            let bytes = try await context.ask(try find(host).id, .release, Array(interface.utf8))
-            outcome = try JSONDecoder().decode(ReleaseOutcome.self, from: Data(bytes))
-        }
+        let outcome =
+            try await host == name
+            ? boundary.release(interface) : rpc.call(find(host).id, PeerCalls.releaseInterface, interface)
         switch outcome {
         case .done(let wasClosed): return wasClosed
         case .refused(let reason, let remedy): throw StoreRefusal.refused(reason, remedy)
         }
     }
 
-    func releaseHere(_ interface: String) async throws -> ReleaseOutcome {
-        do { return .done(wasClosed: try await boundary.release(interface)) } catch let problem as Problem {
-            return .refused(reason: "\(problem.object) \(problem.reason)", remedy: problem.remedy)
-        }
-    }
 }
 
-/// A node's answer to ``PeerMethod/release``.
+/// A node's answer to ``PeerCalls/releaseInterface``.
 enum ReleaseOutcome: Codable {
     case done(wasClosed: Bool)
     case refused(reason: String, remedy: String)

@@ -5,6 +5,7 @@ import Consensus
 import Endpoints
 import Fields
 import Founding
+import Log
 import Store
 import TLS
 import Topology
@@ -31,13 +32,13 @@ extension NodeResponder {
             id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
             expires: now + Int64(request.seconds ?? 3600), role: role)
         try await submit([.putToken(token)], by: caller)
-        log("token \(token.id) was created by \(caller.author)")
+        caller.audit("token \(token.id) was created")
         // The token names up to three voters, which can sign: one may be down when the token is used.
         let others = state.nodes.values.filter { $0.role == .voter && $0.id != replica.id }.map(\.apiAddress).sorted()
         // Name this node only if it can sign.
         let own = state.nodes[replica.id]?.role == .voter && (try? certificates.signer(state)) != nil
         let text = Founding.Token(
-            addresses: Array(((own ? [context.identity.apiAddress] : []) + others).prefix(3)), id: token.id,
+            addresses: Array(((own ? [identity.apiAddress] : []) + others).prefix(3)), id: token.id,
             secret: secret,
             fingerprint: bytes(hexadecimal: active.fingerprint) ?? []
         ).text
@@ -58,10 +59,13 @@ extension NodeResponder {
                 422, "invalid", "Invalid object",
                 "name, peerAddress, apiAddress (address:port) and tunnelAddress must be valid")
         }
+        Log.cluster.debug(
+            "join requested", metadata: ["peer": "\(request.name)", "address": "\(request.peerAddress.prefix(300))"])
         // The token may be newer than this node's state: catch up before it is rejected.
         if replica.state.tokens[request.token] == nil { try await replica.barrier() }
         func refuse(_ reason: String) -> APIError {
-            APIError(
+            Log.cluster.debug("join rejected: the token \(reason)", metadata: ["peer": "\(request.name)"])
+            return APIError(
                 .refused,
                 [
                     Problem(
@@ -72,7 +76,7 @@ extension NodeResponder {
             Cryptography.areEqual(token.secretHash, Cryptography.sha256(secret))
         else { throw refuse("is none of this cluster") }
         let now = replica.timeOfDay.now
-        let clocks = context.alarms.first(.clock).map { " (\($0.cause))" } ?? ""
+        let clocks = replica.alarms.first(.clock).map { " (\($0.cause))" } ?? ""
         guard token.expires >= now else { throw refuse("ended \(now - token.expires) s ago\(clocks)") }
         guard token.expires - now <= Self.longestTokenSeconds else {
             throw refuse(
@@ -101,6 +105,7 @@ extension NodeResponder {
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
             notAfter: certificate.notAfter)
+        Log.cluster.debug("signed the certificate of a joining node", metadata: ["peer": "\(request.name)"])
         var joiner = caller
         joiner.principal = .other("token \(token.id)")
         try await submit(
@@ -109,11 +114,11 @@ extension NodeResponder {
                     token: request.token, secretHash: Cryptography.sha256(secret), record,
                     Topology().host(request.name, at: request.tunnelAddress))
             ], by: joiner)
-        log("\(request.name) joined with \(joiner.author)")
+        Log.audit.info("\(request.name) joined with \(joiner.author)", metadata: ["peer": "\(request.name)"])
         let state = replica.state
         let peers = state.nodes.values.filter { $0.id != record.id }.map { ($0.id.description, $0.peerAddress) }
         return JoinAnswer(
-            cluster: context.identity.cluster, certificate: try certificate.pem(),
+            cluster: identity.cluster, certificate: try certificate.pem(),
             authorities: state.authorities.values.map(\.certificate).joined(),
             role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers),
             encryptedZones: state.topology.encryptedZones)
@@ -189,7 +194,7 @@ extension NodeResponder {
         }
         // A demoted voter deletes its keys, but has known them.
         try await submit([.setRole(node.id, role)] + (role == .learner ? noteSecrets(of: node) : []), by: caller)
-        log("\(name) was made a \(role.word) by \(caller.author)")
+        caller.audit("\(name) was made a \(role.word)")
     }
 
     func secrets(of name: String) async throws -> [SecretAnswer] {
@@ -222,7 +227,7 @@ extension NodeResponder {
         while node.id != replica.id, replica.state.members.all.contains(node.id), ContinuousClock.now < deadline {
             try await Task.sleep(for: .milliseconds(20))
         }
-        log("\(name) was removed by \(caller.author)")
+        caller.audit("\(name) was removed")
     }
 
     func transferLeadership(to target: String?) async throws -> String {
@@ -245,9 +250,7 @@ extension NodeResponder {
         if leader == replica.id {
             try await replica.transfer(to: wanted)
         } else {
-            var out = ByteWriter()
-            out.number(wanted.value)
-            _ = try await context.ask(leader, .transfer, out.bytes, seconds: 5)
+            try await rpc.call(leader, PeerCalls.transferLeadership, wanted)
         }
         // Wait for the result: the chosen voter may lose the election.
         for _ in 0..<200 {

@@ -9,7 +9,7 @@ import Store
 
 extension NodeResponder: OpenStackNode {
     func forwardingPorts(on hosts: Set<String>) async -> ForwardingPorts {
-        let living = hosts.subtracting(context.agent.reach().dead).sorted()
+        let living = hosts.subtracting(agent.reach().dead).sorted()
         var found = ForwardingPorts()
         for (host, status) in zip(living, await living.concurrentMap { await status(of: $0) }) {
             guard let status else {
@@ -25,6 +25,8 @@ extension NodeResponder: OpenStackNode {
 
     func compared(problem: String) async {
         openStack.compared(problem: problem)
-        _ = await context.askOthers(replica.state.nodes.keys, .compared, Array(problem.utf8.prefix(1024)))
+        _ = await rpc.callAll(
+            replica.state.nodes.keys, PeerCalls.neutronCompared,
+            String(decoding: problem.utf8.prefix(1024), as: UTF8.self))
     }
 }

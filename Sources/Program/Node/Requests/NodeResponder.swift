@@ -9,6 +9,7 @@ import Fields
 import Founding
 import Gossip
 import Linux
+import Log
 import Runtimes
 import Store
 import Synchronization
@@ -17,26 +18,36 @@ import Wire
 
 /// Answers the requests of API clients and of other nodes.
 struct NodeResponder: NodeInterface {
-    let context: NodeContext
-    let follower: Follower
+    let identity: NodeDirectory.Identity
+    let replica: Replica
+    let agent: Agent
+    let rpc: PeerClient
+    let certificates: Certificates
+    let refusals: RefusalLog
+    let hostThread: SerialThread
+    let applier: TopologyApplier
     let host: HostService
     let boundary: BoundaryService
     let vitalInterfaces = VitalInterfaceCache()
-    let flowState: StateService
-    let gateway: GatewayService
-    let keys: KeyService
-    let encryption: EncryptionSwitch
+    let flowState: FlowStateService
+    let stateKeys: FlowStateKeyController
+    let encryption: EncryptionService
     let reports: any ReportSource
     let examiner: NodeExaminer
     let openStack: OpenStackService
 
-    var replica: Replica { context.replica }
-    var certificates: Certificates { context.certificates }
-    var name: String { context.name }
-    var refusals: RefusalLog { context.refusals }
-    var hostThread: SerialThread { context.hostThread }
+    var name: String { identity.name }
 
-    func log(_ line: String) { context.say(line) }
+    func logLevel(of host: String, settingTo level: LogLevel?) async throws -> LogLevel {
+        guard host == name else {
+            do { return try await rpc.call(find(host).id, PeerCalls.logLevel, level) } catch StoreRefusal.remote {
+                throw APIError(
+                    502, "version", "Not supported", "\(host) has no log levels: upgrade it to 0.5.0 or later")
+            }
+        }
+        if let level { Log.output.level = level }
+        return Log.output.level
+    }
 
     func isPresent(_ interface: String) -> Bool { Veth.isPresent(interface) }
     func updateHost(for port: Port?) async throws { try await host.update(for: port) }
@@ -53,14 +64,14 @@ struct NodeResponder: NodeInterface {
 
     /// Waits until a revision is in force on this host. Returns false after a timeout.
     func waitHere(for revision: UInt64, seconds: Double) async -> Bool {
-        await follower.wait(for: revision, seconds: seconds) ? await host.catchUp(seconds: seconds) : false
+        await applier.wait(for: revision, seconds: seconds) ? await host.catchUp(seconds: seconds) : false
     }
 
     func problem(of port: PortPath) async -> String? {
         // The agent may not have noticed a new interface yet.
         var problem: String?
         for _ in 0..<100 {
-            problem = await hostThread.run { [agent = context.agent] in agent.problem(of: port) }
+            do { problem = try await hostThread.run { agent.problem(of: port) } } catch { return "\(error)" }
             if problem == nil { break }
             try? await Task.sleep(for: .milliseconds(20))
         }
@@ -71,7 +82,7 @@ struct NodeResponder: NodeInterface {
         let (status, state) = (try await replica.status(), replica.state)
         let known = await leaderKnowledge()
         return ClusterAnswer(
-            cluster: context.identity.cluster, name: state.cluster?.name ?? context.identity.clusterName, node: name,
+            cluster: identity.cluster, name: state.cluster?.name ?? identity.clusterName, node: name,
             status, state, known: known, membership: flowState.membership.withLock { $0 }, upgrade: upgrade(state))
     }
 
@@ -94,7 +105,7 @@ struct NodeResponder: NodeInterface {
             let silent = await withTaskGroup(of: [String].self) { group in
                 for (id, node) in names where id != replica.id {
                     group.addTask {
-                        do { _ = try await context.ask(id, .digests) } catch StoreRefusal.remote {} catch {
+                        do { _ = try await rpc.call(id, PeerCalls.digests, ()) } catch StoreRefusal.remote {} catch {
                             return [node.name]
                         }
                         return []
@@ -119,7 +130,7 @@ struct NodeResponder: NodeInterface {
                     "try again in some seconds")
             }
             try await submit([.setFormat(Transaction.format)], by: caller)
-            log("the upgrade was finished by \(caller.author)")
+            caller.audit("the upgrade was finished")
         }
         return UpgradeAnswer(
             format: Int(replica.state.format), version: Founding.version, wasFinished: before >= Transaction.format)
@@ -131,7 +142,7 @@ struct NodeResponder: NodeInterface {
         if let stopped = status.stopped { return stopped }
         if status.agreement.leader == nil { return "there is no leader: this node's state may be stale" }
         if replica.state.cluster == nil { return "this node hasn't received the cluster's state yet" }
-        if follower.applied < replica.state.topology.revision {
+        if applier.applied < replica.state.topology.revision {
             return "revision \(replica.state.topology.revision) is not in force yet"
         }
         return nil
@@ -141,9 +152,9 @@ struct NodeResponder: NodeInterface {
         let node = try find(host)
         // After a partition the connection may break before the answer arrives. Questions change nothing, so retry them.
         for _ in 0..<2 {
-            if let bytes = try? await context.ask(node.id, .tool, question, seconds: 1) { return bytes }
+            if let bytes = try? await rpc.call(node.id, PeerCalls.report, question) { return bytes }
         }
-        return try await context.ask(node.id, .tool, question, seconds: 8)
+        return try await rpc.call(node.id, PeerCalls.report, question, timeout: .seconds(8))
     }
 
     func examine(_ host: String) async throws -> HostFacts {
@@ -173,20 +184,20 @@ struct NodeResponder: NodeInterface {
                     var isApplied = await ask(node.id, toApply: revision, until: deadline)
                     // An answer may get out of a host that receives nothing from then on. So ask again, when the change is in
                     // force at both ends.
-                    if isApplied == true, await follower.wait(for: revision, seconds: seconds) {
-                        isApplied = await ask(node.id, toApply: revision, seconds: 1)
+                    if isApplied == true, await applier.wait(for: revision, seconds: seconds) {
+                        isApplied = await ask(node.id, toApply: revision)
                     }
                     if let isApplied { return (node.name, isApplied) }
                     // A node that has stored a change of the last two seconds was running when it was made.
-                    let isNew = boundary.topologyChanged.load(ordering: .relaxed) + 2_000_000_000 > began
+                    let isNew = applier.lastChange.load(ordering: .relaxed) + 2_000_000_000 > began
                     guard isNew else { return (node.name, nil) }
                     if node.id != leader {
                         let match = await (leaderKnowledge() ?? known)?[node.id.description]?.match
                         guard let match, match >= index else { return (node.name, nil) }
                     }
                     // The change itself may have cut the node off. It counts as lagging unless it returns in time.
-                    while ContinuousClock.now < deadline, await Beat.next(.milliseconds(250)) {
-                        if await ask(node.id, toApply: revision, seconds: 1) == true { return (node.name, true) }
+                    while ContinuousClock.now < deadline, (try? await Task.sleep(for: .milliseconds(250))) != nil {
+                        if await ask(node.id, toApply: revision) == true { return (node.name, true) }
                     }
                     return (node.name, false)
                 }
@@ -209,18 +220,15 @@ struct NodeResponder: NodeInterface {
     private func ask(_ node: NodeID, toApply revision: UInt64, until deadline: ContinuousClock.Instant) async -> Bool? {
         while true {
             let turnEnd = ContinuousClock.now + .seconds(1)
-            let isApplied = await ask(node, toApply: revision, seconds: 1)
+            let isApplied = await ask(node, toApply: revision)
             // A request fails early if there is no connection.
             if isApplied == true || isApplied == nil && .now < turnEnd || .now >= deadline { return isApplied }
         }
     }
 
-    /// Whether a node has applied a revision within some time; `nil` if it doesn't answer.
-    private func ask(_ node: NodeID, toApply revision: UInt64, seconds: Double) async -> Bool? {
-        var out = ByteWriter()
-        out.number(revision)
-        out.number(UInt32(seconds * 1000))
-        return (try? await context.ask(node, .await, out.bytes, seconds: Int64(seconds) + 1)).map { $0 == [1] }
+    /// Whether a node has applied a revision within a second; `nil` if it doesn't answer.
+    private func ask(_ node: NodeID, toApply revision: UInt64) async -> Bool? {
+        try? await rpc.call(node, PeerCalls.awaitRevision, (revision, 1000))
     }
 
     func find(_ name: String) throws -> NodeRecord {

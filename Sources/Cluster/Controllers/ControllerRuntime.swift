@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+import Linux
+import Log
+import Store
+import Synchronization
+
+/// Runs the ``Controller``s of a node. A controller that fails or is stuck delays only those that share its thread.
+///
+/// Any thread may call any method, also before ``start(_:)``. None of them blocks.
+package final class ControllerRuntime: Sendable {
+    private struct State {
+        var controllers: [ControllerState] = []
+        var subscribers: [Trigger: [ControllerState]] = [:]
+        var leaderTerm: UInt64?
+        var timer: ContinuousClock.Instant?
+        var nextCheck: ContinuousClock.Instant
+        var isCancelled = false
+    }
+
+    private let alarms: AlarmBoard
+    private let clock: any ControllerClock
+    private let origin: ContinuousClock.Instant
+    private let state: Mutex<State>
+    private let failures = RateLimitedLogger(Log.controller, linesPerKey: 3)
+
+    package init(alarms: AlarmBoard, clock: any ControllerClock) {
+        self.alarms = alarms
+        self.clock = clock
+        origin = clock.now
+        state = Mutex(State(nextCheck: origin))
+    }
+
+    package var metrics: [ControllerMetrics] { state.withLock { $0.controllers.map(\.metrics) } }
+
+    /// The names of the controllers that are in a pass.
+    package var running: [String] { state.withLock { $0.controllers.filter(\.isRunning).map(\.controller.name) } }
+
+    package func start(_ controllers: [Controller]) {
+        precondition(Set(controllers.map(\.name)).count == controllers.count, "controller names must be unique")
+        state.withLock { state in
+            state.controllers = controllers.map { ControllerState($0, now: clock.now) }
+            for entry in state.controllers {
+                for trigger in entry.controller.triggers { state.subscribers[trigger, default: []].append(entry) }
+            }
+        }
+        tick()
+    }
+
+    package func fire(_ trigger: Trigger) {
+        state.withLock { state in
+            for entry in state.subscribers[trigger] ?? [] where !entry.isTriggered {
+                entry.isTriggered = true
+                schedule(entry, &state)
+            }
+        }
+    }
+
+    /// Lets the next pass of a controller begin without a cooldown, because a client waits for it.
+    package func skipCooldown(of name: String) {
+        state.withLock { state in
+            guard let entry = state.controllers.first(where: { $0.controller.name == name }) else { return }
+            entry.skipsCooldown = true
+            schedule(entry, &state)
+        }
+    }
+
+    /// - Parameter term: the Raft term in which this node leads; `nil` if it doesn't.
+    package func setLeadership(term: UInt64?) {
+        state.withLock { state in
+            let previous = exchange(&state.leaderTerm, with: term)
+            guard previous != term else { return }
+            for entry in state.controllers where entry.controller.scope != .everyNode {
+                entry.isTriggered = true
+                entry.isDeposed = entry.isDeposed || previous != nil
+                if entry.isDeposed { entry.task?.cancel() }
+                schedule(entry, &state)
+            }
+        }
+    }
+
+    /// Cancels the running passes, and starts no more. A job that is added to a controller's thread afterwards runs after its last pass.
+    package func cancel() {
+        state.withLock { state in
+            state.isCancelled = true
+            for entry in state.controllers { entry.task?.cancel() }
+        }
+    }
+
+    /// Waits for the passes that run in tasks. The owner of a thread waits for the passes there by finishing it.
+    package func join() async {
+        for task in state.withLock({ $0.controllers.compactMap(\.task) }) { await task.value }
+    }
+
+    private func tick() {
+        let raised: [Alarm]? = state.withLock { state in
+            if state.isCancelled { return nil }
+            let now = clock.now
+            let isCheckDue = now >= state.nextCheck
+            let raised = isCheckDue ? state.controllers.compactMap { $0.check() } : nil
+            if isCheckDue { state.nextCheck = now.nextMultiple(of: ControllerState.checkPeriod, since: origin) }
+            var earliest = state.nextCheck
+            for entry in state.controllers {
+                earliest = min(earliest, startIfDue(entry, now: now, isLeader: state.leaderTerm != nil) ?? earliest)
+            }
+            setTimer(at: earliest, &state)
+            return raised
+        }
+        if let raised { alarms.set(.job, raised) }
+    }
+
+    private func schedule(_ entry: ControllerState, _ state: inout State) {
+        // Not before the pass has ended, because it may still raise an alarm.
+        if entry.isDeposed, !entry.isRunning, let kind = entry.resign() { alarms.set(kind, []) }
+        guard !state.isCancelled, let next = startIfDue(entry, now: clock.now, isLeader: state.leaderTerm != nil) else {
+            return
+        }
+        if state.timer.map({ next < $0 }) ?? true { setTimer(at: next, &state) }
+    }
+
+    private func setTimer(at deadline: ContinuousClock.Instant, _ state: inout State) {
+        state.timer = deadline
+        clock.setTimer(at: deadline) { [weak self] in self?.tick() }
+    }
+
+    /// Returns the time of the next pass if that is in the future.
+    private func startIfDue(_ entry: ControllerState, now: ContinuousClock.Instant, isLeader: Bool) -> ContinuousClock
+        .Instant?
+    {
+        guard let next = entry.nextPass(now: now, isLeader: isLeader) else { return nil }
+        if next > now { return next }
+        let (pass, work) = (entry.begin(clock, isLeader: isLeader), entry.work)
+        switch work {
+        case .task(let reconciler):
+            entry.task = Task.detached { [self] in
+                var (pass, reconciler) = (pass, reconciler)
+                var failure: (any Error)?
+                do { try await reconciler.reconcile(&pass) } catch { failure = error }
+                end(entry, pass, .task(reconciler), failure)
+            }
+        case .blocking(let thread, let body):
+            do {
+                try thread.offer { [self] in
+                    var pass = pass
+                    var failure: (any Error)?
+                    do { if !state.withLock({ $0.isCancelled }) { try body(&pass) } } catch { failure = error }
+                    end(entry, pass, work, failure)
+                }
+            } catch { entry.task = Task.detached { [self] in end(entry, pass, work, error) } }
+        }
+        return nil
+    }
+
+    private func end(_ entry: ControllerState, _ pass: Pass, _ work: Controller.Work, _ error: (any Error)?) {
+        let newFailure = state.withLock { state in
+            defer { schedule(entry, &state) }
+            return entry.end(pass, work, error: state.isCancelled ? nil : error, origin: origin)
+        }
+        guard let newFailure else { return }
+        let name = entry.controller.name
+        failures.warning("\(newFailure)", key: name, metadata: ["controller": "\(name)"])
+    }
+}

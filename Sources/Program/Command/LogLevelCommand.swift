@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Client
+import Log
+
+/// `selvage log-level`.
+struct LogLevelCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "log-level", abstract: "Show or change the log level of a running node.",
+        discussion: """
+            The change lasts until the node restarts. To keep it, pass --log-level to selvage node.
+
+            """ + ExitStatus.help)
+    @OptionGroup var node: NodeOptions
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "The new level.") var level: LogLevel?
+
+    func perform() async throws {
+        try await node.report(output: output) { client, host -> [String: LogLevel] in
+            try await client.value(
+                level == nil ? "GET" : "PUT", "/v1/node/log-level", query: host.map { [("host", $0)] } ?? [],
+                body: level.map { ["level": $0] })
+        } show: { replies in
+            output.table(
+                ["HOST", "LEVEL"], replies.map { [$0.host, $0.answer["level"]?.rawValue ?? ""] }, none: "no nodes")
+        }
+    }
+}
+
+extension LogLevel: ExpressibleByArgument {}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Agent
+import Consensus
+import Controllers
+import Fabric
+import FlowState
+import FlowTables
+import Reachability
+import Store
+import Topology
+import Wire
+
+/// On the leader: raises an alarm for each expectation that doesn't hold with the hosts, members and routes that work now.
+struct ExpectationController: NodeService, Reconciler {
+    let replica: Replica
+    let threads: ReportThreads
+    /// Removes what has failed from a topology.
+    let withoutFailures: @Sendable (Topology) -> Topology
+    var tested: Topology?
+
+    private static let maxAlarmsPerTenant = 4
+
+    var controllers: [Controller] {
+        [
+            Controller("expectations", every: .seconds(2), scope: .leader(clearing: .expectation), reconciler: self)
+                .with(stallTimeout: .seconds(3600))
+        ]
+    }
+
+    mutating func reconcile(_ pass: inout Pass) async throws {
+        // At most a fifth of one CPU.
+        defer { pass.cooldown = .fixed((pass.now - pass.started) * 4) }
+        let tenants = replica.withState { $0.topology.keys(of: Expectations.kind) }.compactMap(\.tenant)
+        let working =
+            tenants.isEmpty
+            ? nil : try await threads.run(on: .shared) { [self] in withoutFailures(replica.state.topology) }
+        if working == tested { return }
+        var alarms: [Alarm] = []
+        for tenant in tenants.sorted() {
+            try Task.checkCancellation()
+            let breaches = try await threads.run(on: .shared) {
+                working?.breaches(of: tenant).filter(\.isCertain) ?? []
+            }
+            let remedy = "fix failed hosts and pool members first; selvage history --all shows what was changed"
+            alarms += breaches.prefix(Self.maxAlarmsPerTenant).map {
+                Alarm(.expectation, about: $0.subject, $0.text, remedy: remedy)
+            }
+        }
+        tested = working
+        replica.alarms.set(.expectation, alarms)
+    }
+}
+
+extension Agent {
+    /// An uplink with more routes is taken to lead everywhere.
+    private static let maxAnalyzedRoutes = 256
+
+    /// A topology with only the hosts, pool members and learned routes that work now.
+    func withoutFailures(_ configured: Topology) -> Topology {
+        var topology = configured
+        let dead = Set(reach().dead.flatMap { topology.ports.bound(to: $0).values.joined() })
+        for path in dead { topology.ports[path]?.isEnabled = false }
+        for var pool in topology.pools.values where pool.monitor != nil {
+            let routers = topology.routers.values.filter { $0.balances(pool.path) }
+            for (place, member) in pool.members.enumerated()
+            where routers.allSatisfy({
+                state.health(of: member.identity, pool: .balance(pool.path, router: $0.path))?.isUp == false
+            }) {
+                pool.members[place].state = .down
+            }
+            topology.pools[pool.path] = pool
+        }
+        let learned =
+            topology.ports.uplinks.isEmpty ? [:] : Dictionary(grouping: state.allRoutes.map(\.key), by: \.port)
+        for path in topology.ports.uplinks.sorted() {
+            guard case let routes = dead.contains(path) ? [] : learned[.port(path)] ?? [],
+                routes.count <= Self.maxAnalyzedRoutes
+            else { continue }
+            topology.ports[path]?.uplink = nil
+            topology.routers[path.device]?.routes += routes.map(\.prefix).sorted().map {
+                Route(destination: $0, weight: .max, nextHop: .port(path))
+            }
+        }
+        return topology
+    }
+}

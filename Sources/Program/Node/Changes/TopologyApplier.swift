@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Controllers
+import Linux
+import Log
+import Store
+import Synchronization
+import Topology
+
+/// Applies each new topology to the agent. Revisions that arrive while one is being applied are applied together.
+///
+/// There is no cooldown between changes while a client waits for a revision.
+final class TopologyApplier: NodeService {
+    private let replica: Replica
+    private let agent: Agent
+    private let identityFile: IdentityFile
+    private let runtime: ControllerRuntime
+    private let takeOverPorts: @Sendable () -> Void
+    private let thread: SerialThread
+    private struct Progress {
+        var applied: UInt64 = 0
+        var waiters: [(revision: UInt64, continuation: CheckedContinuation<Bool, Never>, number: UInt64)] = []
+        var next: UInt64 = 0
+    }
+    private let progress = Mutex(Progress())
+    /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
+    private let standingIn = Mutex<[DevicePath: String]>([:])
+    /// When the replica last got a new topology, monotonic nanoseconds.
+    let lastChange = Atomic<UInt64>(0)
+
+    private static let controller = "topology"
+
+    init(
+        replica: Replica, agent: Agent, identityFile: IdentityFile, runtime: ControllerRuntime,
+        takeOverPorts: @escaping @Sendable () -> Void
+    ) throws {
+        (self.replica, self.agent, self.identityFile) = (replica, agent, identityFile)
+        (self.runtime, self.takeOverPorts) = (runtime, takeOverPorts)
+        thread = try SerialThread("sel-follow")
+    }
+
+    /// The newest revision that is in force, with all flows updated.
+    var applied: UInt64 { progress.withLock { $0.applied } }
+
+    func restore() { agent.applySettings(of: replica.state.topology) }
+
+    /// Applies the first topology, on the caller's thread.
+    func start() {
+        replica.observe { [self] in if $0.topology { lastChange.store(monotonicNanoseconds(), ordering: .relaxed) } }
+        followFormat()
+        let topology = identityFile.topology(of: replica.state)
+        agent.apply(topology.withOutside(on: agent.host), beforePorts: takeOverPorts)
+        progress.withLock { $0.applied = topology.revision }
+    }
+
+    var controllers: [Controller] {
+        [
+            Controller(Self.controller, on: [.topologyChanged, .localTopologyChanged], thread: thread) { [self] pass in
+                if pass.isTriggered { apply() }
+                if progress.withLock({ $0.waiters.isEmpty }) { pass.cooldown = .proportional }
+                // The interfaces of ports that moved to other hosts are released a little later.
+                pass.deadline = agent.endLingering().map {
+                    pass.now + .nanoseconds($0) - .nanoseconds(monotonicNanoseconds())
+                }
+            },
+            Controller("format", on: [.clusterChanged], thread: thread) { [self] _ in followFormat() },
+        ]
+    }
+
+    func stop() { thread.finish() }
+
+    /// - Parameter hosts: the unreachable host of each router whose monitor port this host takes over.
+    func standIn(for hosts: [DevicePath: String]) {
+        standingIn.withLock { $0 = hosts }
+        runtime.fire(.localTopologyChanged)
+    }
+
+    @available(*, noasync)
+    private func apply() {
+        let topology = identityFile.topology(of: replica.state)
+        let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
+        agent.apply(
+            agent.captures.addingMirrors(to: topology).withOutside(on: agent.host).withMonitorPorts(
+                from: standingIn.withLock { $0 }, on: agent.host))
+        Log.datapath.debug("topology applied", metadata: ["revision": "\(topology.revision)"])
+        if hasOtherTunnels { runtime.fire(.tunnelsChanged) }
+        let ready = progress.withLock { progress in
+            progress.applied = topology.revision
+            let ready = progress.waiters.filter { $0.revision <= topology.revision }
+            progress.waiters.removeAll { $0.revision <= topology.revision }
+            return ready
+        }
+        for waiter in ready { waiter.continuation.resume(returning: true) }
+    }
+
+    private func followFormat() {
+        if replica.withState({ $0.format }) >= TunnelKeys.trackingFormat { agent.allowTracking() }
+    }
+
+    /// Waits until a revision is in force. Returns false after a timeout.
+    func wait(for revision: UInt64, seconds: Double) async -> Bool {
+        replica.hurry()
+        let timeout = Mutex<Task<Void, Never>?>(nil)
+        defer { timeout.withLock { $0?.cancel() } }
+        return await withCheckedContinuation { continuation in
+            let number: UInt64? = progress.withLock { progress in
+                if progress.applied >= revision { return nil }
+                progress.next += 1
+                progress.waiters.append((revision, continuation, progress.next))
+                return progress.next
+            }
+            guard let number else { return continuation.resume(returning: true) }
+            runtime.skipCooldown(of: Self.controller)
+            let task = Task { [self] in
+                try? await Task.sleep(for: .seconds(seconds))
+                let late = progress.withLock { progress in
+                    let at = progress.waiters.firstIndex { $0.number == number }
+                    return at.map { progress.waiters.remove(at: $0) }
+                }
+                late?.continuation.resume(returning: false)
+            }
+            timeout.withLock { $0 = task }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Consensus
+import Controllers
+import FlowState
+import Founding
+import Gossip
+import Linux
+import Store
+import Topology
+
+/// Raises and ends the alarms about tunnels and datagrams, see ``PathAlarms``.
+struct TunnelAlarmController: NodeService {
+    let replica: Replica
+    let agent: Agent
+    let flowState: FlowStateService
+    let keys: TunnelKeyService
+    let peerAddress: String
+
+    var controllers: [Controller] {
+        [Controller("tunnel-alarms", every: .seconds(1), reconcile).with(initialDelay: .seconds(1))]
+    }
+
+    private func reconcile(_: inout Pass) {
+        let state = replica.state
+        let tunnels = Dictionary(grouping: agent.tunnels(), by: \.host)
+        let streams = flowState.stream.statuses(now: monotonicNanoseconds())
+        let nodes = Dictionary(state.nodes.values.map { ($0.name, $0) }) { first, _ in first }
+        let raised = Set(replica.alarms.all.filter { $0.kind == .tunnels }.map(\.subject))
+        // Their own alarm names the cause.
+        let keyless = Set(replica.alarms.all.filter { $0.kind == .keys }.map(\.subject))
+        let ownPort = splitAddress(peerAddress)?.port ?? 0
+        let hasSecret = flowState.hasActiveSecret
+        var ofTunnels: [Alarm?] = []
+        var ofDatagrams: [Alarm?] = []
+        for host in Set(tunnels.keys).union(nodes.keys).sorted() where host != agent.host {
+            let node = nodes[host]
+            // A host may be declared long before it joins.
+            if node == nil, state.topology.ports.bound(to: host).isEmpty { continue }
+            var alarms = PathAlarms(
+                host: host, tunnels: tunnels[host] ?? [], stream: node.flatMap { streams[PeerID($0.id.value)] })
+            for (index, tunnel) in alarms.tunnels.enumerated() where tunnel.isEncrypted {
+                alarms.tunnels[index].remote = keys.destination(for: tunnel.remote)
+            }
+            alarms.encryptedPorts = Set([agent.encryptedPort, node?.encryptedPort].compactMap(\.self))
+            if !keyless.contains(host) || alarms.stream?.isAnswering != true {
+                ofTunnels.append(alarms.tunnelAlarm(isRaised: raised.contains(host)))
+            }
+            guard let address = node.flatMap({ splitAddress($0.peerAddress) }) else { continue }
+            ofDatagrams.append(alarms.datagramAlarm(ports: (ownPort, address.port), hasSecret: hasSecret))
+        }
+        replica.alarms.set(.tunnels, ofTunnels.compactMap(\.self))
+        replica.alarms.set(.datagrams, ofDatagrams.compactMap(\.self))
+    }
+}
