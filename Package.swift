@@ -230,7 +230,7 @@ let unitTests: [Target] = [
             "API", "Answers", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron",
             "OpenStack", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
         ]),
-    tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "SQLite", "TLS", "Topology", "Wire"]),
+    tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire"]),
     tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),
     tests("Gossip", ["Wire"]),
     tests("HTTP", ["TLS", nioCore, nioEmbedded, nioHTTP]),

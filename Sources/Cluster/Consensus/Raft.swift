@@ -16,7 +16,7 @@ package struct Raft: Sendable {
     // Durable state. Messages that depend on it wait until it is written.
     var term: Term
     var vote: NodeID?
-    var log: Log
+    var log: RaftLog
     /// See ``HardState/isRestored``.
     package internal(set) var isRestored: Bool
 
@@ -107,7 +107,7 @@ package struct Raft: Sendable {
         term = hard.term
         vote = hard.vote
         isRestored = hard.isRestored
-        log = Log(base: snapshot, entries: entries)
+        log = RaftLog(base: snapshot, entries: entries)
         precondition(applied >= snapshot.position.index && applied <= log.lastIndex, "the state is not of this log")
         commit = applied
         lastHandedToStateMachine = applied

@@ -3,6 +3,7 @@ import FlowTables
 import Foundation
 import Gossip
 import Linux
+import Log
 import SQLite
 import Synchronization
 import TestSupport
@@ -141,12 +142,15 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         let said = Mutex<[String]>([])
         let second = table()
         // A long lock ends when the node has said that it waits.
-        let again = try JournalWriter(
-            second, path: path, busyTimeoutMilliseconds: isLong ? 200 : 120_000
-        ) { line in
+        let log = LogOutput()
+        log.configure(format: .text) {
+            ""
+        } write: { line in
             said.withLock { $0.append(line) }
             end.put(true)
         }
+        let again = try JournalWriter(
+            second, path: path, busyTimeoutMilliseconds: isLong ? 200 : 120_000, log: log.logger("test"))
         #expect(again.status.loaded >= 100 && second.connectionCount.count == 100)
         #expect(said.withLock { $0.contains { $0.contains("locked: waiting") } } == isLong)
         // What changes while the file is locked is written afterwards.

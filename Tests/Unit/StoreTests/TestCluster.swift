@@ -116,7 +116,7 @@ final class TestCluster: Sendable {
             try await Task.sleep(for: .milliseconds(10))
         }
         Issue.record(
-            "\(what) did not happen within \(seconds) s: \(lines.withLock { $0 }.suffix(20))", sourceLocation: location)
+            "\(what) did not happen within \(seconds) s: \(log.lines.suffix(20))", sourceLocation: location)
         throw CancellationError()
     }
 

@@ -2,7 +2,7 @@
 
 /// The log after its last snapshot, in memory. Entries before ``first`` exist only in the snapshot. ``Raft`` tracks which
 /// entries are durable.
-struct Log: Sendable {
+struct RaftLog: Sendable {
     /// The position before the first entry, and the members as of it.
     private(set) var base: SnapshotInfo
     private var entries: [Entry] = []
