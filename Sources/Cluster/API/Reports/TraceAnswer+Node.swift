@@ -27,9 +27,10 @@ extension TraceAnswer {
     /// The steps until the packet first leaves a tenant, or another tenant is named.
     func limited(to tenant: String?) -> TraceAnswer {
         guard let tenant else { return self }
-        func isForeign(_ word: Substring) -> Bool {
-            let name = word.prefix { $0 != "," && $0 != ":" }
-            return PortPath(name).map { $0.device.tenant != tenant } ?? false
+        // Splits at everything that a path can't contain, so that the result doesn't depend on a step's wording.
+        func namesForeignPort(_ text: String) -> Bool {
+            text.split { !$0.isLetter && !$0.isNumber && !"-_./".contains($0) }
+                .compactMap { PortPath($0) }.contains { $0.device.tenant != tenant }
         }
         // An operator's mirrors are no business of the tenant.
         var own = steps.filter { $0[0] != "mirror" }
@@ -37,7 +38,7 @@ extension TraceAnswer {
         answer.steps = own
         guard
             let end = own.firstIndex(where: {
-                !$0[1].hasPrefix(tenant + "/") || $0[2].split(separator: " ").contains(where: isForeign)
+                !$0[1].hasPrefix(tenant + "/") || namesForeignPort($0[2])
             })
         else { return answer }
         own.removeSubrange(end...)
