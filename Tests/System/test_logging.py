@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from cluster import Refused
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.quick, pytest.mark.cluster]
@@ -31,3 +32,11 @@ def test_log_level_changes_on_one_running_node(cluster):
     assert json.loads(cluster.ask("n2", "log-level", "--json")) == {"n2": {"level": "debug"}}
     assert logged(cluster, "n2", level="debug", path="/v1/node/log-level")
     assert not logged(cluster, "n1", level="debug")
+
+
+def test_only_operators_change_the_log_level(cluster):
+    cluster.up()
+    for role in "viewer", "tenant:acme":
+        with pytest.raises(Refused, match="is for operators|sees only tenant"):
+            cluster.run("log-level", "debug", *cluster.remote_options("n1", role))
+    assert "info" in cluster.run("log-level", *cluster.remote_options("n1", "operator"))

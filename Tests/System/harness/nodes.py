@@ -2,6 +2,7 @@
 
 import shlex
 import subprocess
+from pathlib import Path
 
 from cluster import Cluster
 
@@ -51,6 +52,13 @@ class IsolatedCluster(Cluster):
 
     def wait_until_ready(self, name):
         wait_until(lambda: self.get(name, "/readyz")[0] == 200, f"readiness of {name}")
+
+    def remote_options(self, name, role):
+        """Creates an access key, and returns the CLI options that use it over TLS."""
+        key = Path(self.directory, role.replace(":", "-") + ".key")
+        key.write_text(self.ask(name, "cluster", "keys", "create", key.stem, "--role", role))
+        server = f"127.0.0.1:{self.ports[name][1]}"
+        return ["--server", server, "--ca", f"{self.data(name)}/authorities.pem", "--access-key", key]
 
     def execute(self, *command):
         """Runs a program in the nodes' namespace, such as `ip link add`, and returns its output."""
