@@ -64,7 +64,7 @@ final class VXLANService: NodeService {
         let retry = reason.map { Retry($0, after: last, longest: Self.longestPause, now: now) }
         failed.withLock { $0 = retry.map { (wanted, $0) } }
         isUsed.withLock { $0 = !wanted.isEmpty || evpn != nil }
-        replica.alarms.set(.vxlan, reason.map { Alarm(.vxlan, $0, remedy: "mend that; the node keeps trying") })
+        replica.alarms.set(.vxlan, reason.map { Alarm(.vxlan, $0, remedy: "fix the cause; the node keeps retrying") })
     }
 
     /// Starts, updates or stops EVPN.

@@ -158,7 +158,7 @@ final class HealthCheckService: NodeService {
             problems.first.map {
                 Alarm(
                     .monitors, "members behind router \($0.key) can't be checked from here: \($0.value.reason)",
-                    remedy: "mend that; the node keeps trying")
+                    remedy: "fix the cause; the node keeps retrying")
             })
     }
 

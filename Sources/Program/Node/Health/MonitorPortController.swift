@@ -48,7 +48,7 @@ struct MonitorPortController: NodeService, Reconciler {
             first.map {
                 Alarm(
                     .monitorPorts, "members behind router \($0.key.device) are not checked: \($0.value.reason)",
-                    remedy: "mend that; the leader keeps trying")
+                    remedy: "fix the cause; the leader keeps retrying")
             })
     }
 

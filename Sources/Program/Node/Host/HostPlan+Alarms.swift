@@ -10,7 +10,7 @@ extension HostPlan {
     /// The alarms about all that the plan leaves out, or that couldn't be applied.
     func alarms(after outcome: HostReconciler.Outcome) -> [Alarm] {
         var alarms = shortfalls.map { Alarm(Self.kind(of: $0.subject), about: $0.subject, $0.cause, remedy: $0.remedy) }
-        let remedy = "mend that; the node keeps trying"
+        let remedy = "fix the cause; the node keeps retrying"
         for (pair, reason) in outcome.failures {
             alarms.append(
                 Alarm(

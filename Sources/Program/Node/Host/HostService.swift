@@ -93,7 +93,7 @@ final class HostService: NodeService {
                 throw MachineError(.inUse, agent.host, own.cause, own.remedy)
             }
             if let failure = outcome.failures[port.interface ?? ""] ?? outcome.failure {
-                throw MachineError(.invalid, agent.host, printable(failure, limit: 400), "mend that, and try again")
+                throw MachineError(.invalid, agent.host, printable(failure, limit: 400), "fix the cause, and try again")
             }
         }
     }
