@@ -32,6 +32,8 @@ def test_log_level_changes_on_one_running_node(cluster):
     assert json.loads(cluster.ask("n2", "log-level", "--json")) == {"n2": {"level": "debug"}}
     assert logged(cluster, "n2", level="debug", path="/v1/node/log-level")
     assert not logged(cluster, "n1", level="debug")
+    cluster.ask("n2", "log-level", "error")
+    assert logged(cluster, "n2", component="audit")
 
 
 def test_only_operators_change_the_log_level(cluster):

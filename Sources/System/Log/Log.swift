@@ -8,7 +8,12 @@ package enum Log {
 
     package static let alarm = output.logger("alarm")
     package static let api = output.logger("api")
-    package static let audit = output.logger("audit")
+    /// Ignores the node's level, so that nobody can act without a record by raising it first.
+    package static let audit = {
+        var logger = output.logger("audit")
+        logger.logLevel = .info
+        return logger
+    }()
     package static let certificates = output.logger("certificates")
     package static let cluster = output.logger("cluster")
     package static let controller = output.logger("controller")
