@@ -31,6 +31,13 @@ package struct Controller: Sendable {
         /// The same, but other nodes run passes too, and all keep their state. For timers that a new leader must continue. Only a
         /// pass with ``Pass/isLeader`` may act.
         case leaderWithStandby(clearing: Alarm.Kind? = nil)
+
+        var alarmKind: Alarm.Kind? {
+            switch self {
+            case .everyNode: nil
+            case .leader(let kind), .leaderWithStandby(let kind): kind
+            }
+        }
     }
 
     /// The minimum time between the end of a pass and the next pass.

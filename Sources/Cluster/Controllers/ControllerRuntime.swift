@@ -6,7 +6,7 @@ import Synchronization
 
 /// Runs the ``Controller``s of a node. A controller that fails or is stuck delays only those that share its thread.
 ///
-/// Any thread may call any method, also before ``start(_:)``. None of them blocks.
+/// Any thread may call any method, also before ``start(_:)``. ``fire(_:)`` never blocks.
 package final class ControllerRuntime: Sendable {
     private struct State {
         var controllers: [ControllerState] = []
@@ -66,23 +66,31 @@ package final class ControllerRuntime: Sendable {
 
     /// - Parameter term: the Raft term in which this node leads; `nil` if it doesn't.
     package func setLeadership(term: UInt64?) {
-        state.withLock { state in
+        let obsolete: [Alarm.Kind] = state.withLock { state in
             let previous = exchange(&state.leaderTerm, with: term)
-            guard previous != term else { return }
+            guard previous != term else { return [] }
             for entry in state.controllers where entry.controller.scope != .everyNode {
                 entry.isTriggered = true
                 entry.isDeposed = entry.isDeposed || previous != nil
                 if entry.isDeposed { entry.task?.cancel() }
                 schedule(entry, &state)
             }
+            return previous == nil ? [] : state.controllers.compactMap(\.controller.scope.alarmKind)
         }
+        // Outside the lock, because it writes to the log.
+        for kind in obsolete { alarms.set(kind, []) }
     }
 
     /// Cancels the running passes, and starts no more. A job that is added to a controller's thread afterwards runs after its last pass.
-    package func cancel() {
+    ///
+    /// - Parameter survivor: a controller that keeps running until the next call.
+    package func cancel(except survivor: String? = nil) {
         state.withLock { state in
-            state.isCancelled = true
-            for entry in state.controllers { entry.task?.cancel() }
+            state.isCancelled = survivor == nil
+            for entry in state.controllers where entry.controller.name != survivor {
+                entry.isCancelled = true
+                entry.task?.cancel()
+            }
         }
     }
 
@@ -109,8 +117,7 @@ package final class ControllerRuntime: Sendable {
     }
 
     private func schedule(_ entry: ControllerState, _ state: inout State) {
-        // Not before the pass has ended, because it may still raise an alarm.
-        if entry.isDeposed, !entry.isRunning, let kind = entry.resign() { alarms.set(kind, []) }
+        if entry.isDeposed, !entry.isRunning { entry.resign() }
         guard !state.isCancelled, let next = startIfDue(entry, now: clock.now, isLeader: state.leaderTerm != nil) else {
             return
         }
@@ -142,7 +149,7 @@ package final class ControllerRuntime: Sendable {
                 try thread.offer { [self] in
                     var pass = pass
                     var failure: (any Error)?
-                    do { if !state.withLock({ $0.isCancelled }) { try body(&pass) } } catch { failure = error }
+                    do { if !state.withLock({ _ in entry.isCancelled }) { try body(&pass) } } catch { failure = error }
                     end(entry, pass, work, failure)
                 }
             } catch { entry.task = Task.detached { [self] in end(entry, pass, work, error) } }
@@ -151,9 +158,13 @@ package final class ControllerRuntime: Sendable {
     }
 
     private func end(_ entry: ControllerState, _ pass: Pass, _ work: Controller.Work, _ error: (any Error)?) {
+        // The pass may have raised an alarm after the leadership ended.
+        if let kind = entry.controller.scope.alarmKind, state.withLock({ _ in entry.isDeposed }) {
+            alarms.set(kind, [])
+        }
         let newFailure = state.withLock { state in
             defer { schedule(entry, &state) }
-            return entry.end(pass, work, error: state.isCancelled ? nil : error, origin: origin)
+            return entry.end(pass, work, error: entry.isCancelled ? nil : error, origin: origin)
         }
         guard let newFailure else { return }
         let name = entry.controller.name

@@ -26,6 +26,7 @@ final class ControllerState: @unchecked Sendable {
     var skipsCooldown = false
     /// Whether the running pass began under a leadership that has ended.
     var isDeposed = false
+    var isCancelled = false
 
     private var due: ContinuousClock.Instant?
     private var cooldownEnd: ContinuousClock.Instant?
@@ -45,7 +46,7 @@ final class ControllerState: @unchecked Sendable {
     /// The time of the next pass; `nil` if that depends on an event.
     func nextPass(now: ContinuousClock.Instant, isLeader: Bool) -> ContinuousClock.Instant? {
         if case .leader = controller.scope, !isLeader { return nil }
-        guard !isRunning, let wanted = isTriggered ? now : due else { return nil }
+        guard !isRunning, !isCancelled, let wanted = isTriggered ? now : due else { return nil }
         return skipsCooldown ? wanted : max(wanted, cooldownEnd ?? wanted)
     }
 
@@ -83,16 +84,10 @@ final class ControllerState: @unchecked Sendable {
         return failure?.count == 1 ? error : nil
     }
 
-    /// Forgets what belongs to a leadership that has ended. Returns the kind of alarm to clear.
-    func resign() -> Alarm.Kind? {
+    /// Forgets what belongs to a leadership that has ended.
+    func resign() {
         (isDeposed, cooldownEnd, backoff, failure) = (false, nil, nil, nil)
-        switch controller.scope {
-        case .everyNode: return nil
-        case .leaderWithStandby(let kind): return kind
-        case .leader(let kind):
-            work = controller.work
-            return kind
-        }
+        if case .leader = controller.scope { work = controller.work }
     }
 
     func check() -> Alarm? {

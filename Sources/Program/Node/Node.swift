@@ -175,13 +175,15 @@ package final class Node: Sendable {
 
     /// Stops the node. Its flows go on forwarding.
     package func stop() async {
-        context.runtime.cancel()
+        // The flows outlive the node, so they must follow every change that it still acknowledges.
+        context.runtime.cancel(except: TopologyApplier.controller)
         for service in services.reversed() { service.withdraw() }
         // Announce the stop to the other hosts through the tunnels (BFD). That takes a while, so the rest stops meanwhile.
         context.agent.retire()
         await server.stop()
         await reportThreads.close()
         await context.replica.retire()
+        context.runtime.cancel()
         await context.runtime.join()
         await context.replica.close()
         context.agent.stopCollecting()

@@ -99,6 +99,16 @@ struct ControllerRuntimeTests {
         #expect(harness.records == [0])
     }
 
+    @Test func `one controller can outlive the cancellation of the others`() async throws {
+        try await harness.start(
+            [1, 2].map { number in
+                Controller("c\(number)", every: .seconds(1)) { if $0.number > 0 { harness.record(number) } }
+            })
+        harness.runtime.cancel(except: "c2")
+        try await harness.advance(by: .seconds(2))
+        #expect(harness.records == [2, 2])
+    }
+
     private struct Counter: Reconciler {
         let harness: ControllerHarness
         var count = 0

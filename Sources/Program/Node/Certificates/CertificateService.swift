@@ -35,7 +35,7 @@ final class CertificateService: NodeService {
             Controller("trust", trust).with(stallTimeout: .seconds(6)),
             Controller("authority-keys", keepKeys),
             Controller("certificate", renew).with(stallTimeout: .seconds(30)),
-            Controller("expiry", warnOfExpiry),
+            Controller("expiry", warnOfExpiry).with(stallTimeout: .seconds(6)),
         ]
     }
 

@@ -28,7 +28,7 @@ final class TopologyApplier: NodeService {
     /// When the replica last got a new topology, monotonic nanoseconds.
     let lastChange = Atomic<UInt64>(0)
 
-    private static let controller = "topology"
+    static let controller = "topology"
 
     init(
         replica: Replica, agent: Agent, identityFile: IdentityFile, runtime: ControllerRuntime,
