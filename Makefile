@@ -92,7 +92,7 @@ timing: JOBS = 0
 timing: need-root setup-test-system build       ## enforce the tight bounds on time, rate and loss; needs an idle computer
 	SELVAGE_TIMING=strict $(PYTEST) -m 'timing$(if $(DEPTH),, and (operation or not long))'
 
-bench: setup-bench build                        ## measure Selvage and other products (a table and bench.json), then make timing
+bench: need-root setup-bench build              ## measure Selvage and other products (a table and bench.json), then make timing
 	$(BUILD) --product selvage-bench
 	python3 Tests/Bench/bench.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-bench)
 	$(MAKE) timing
