@@ -6,7 +6,7 @@ import Synchronization
 
 /// Runs the ``Controller``s of a node. A controller that fails or is stuck delays only those that share its thread.
 ///
-/// Any thread may call any method, also before ``start(_:)``. ``fire(_:)`` never blocks.
+/// Any thread may call any method, also before ``start(_:)``. ``fire(_:)`` takes a lock, but does no I/O.
 package final class ControllerRuntime: Sendable {
     private struct State {
         var controllers: [ControllerState] = []

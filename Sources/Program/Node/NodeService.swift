@@ -7,7 +7,8 @@ import Store
 /// ``Node`` calls the methods from ``restore()`` to ``stop()`` in this order, each on all services before the next. By default
 /// they do nothing.
 protocol NodeService: Sendable {
-    /// Background work. It runs from after ``connect()`` until before ``withdraw()``.
+    /// Background work. It runs from after ``connect()`` until before ``withdraw()``. Only ``TopologyApplier``
+    /// keeps running until the replica has retired.
     var controllers: [Controller] { get }
 
     /// Gives the agent what it needs for its first packet.
