@@ -44,7 +44,27 @@ extension Tag {
     /// Length of a neighborhood's prefix. Shorter routes have the tag ``routes(router:)``.
     @inlinable
     public static func routeBits(_ family: AddressFamily) -> Int { family == .ipv4 ? 16 : 48 }
-    /// The declared stations of a bridge: the ports of its MACs and addresses.
+    /// The declared owner of one MAC on a bridge, in any VLAN.
+    @inlinable @inline(__always)
+    public static func station(_ mac: MACAddress, bridge: Tag) -> Tag {
+        Tag(bits: mix(bridge.bits ^ mac.bits, 0x57a7_1005_9e37_79b9))
+    }
+    /// The declared owner of one IP address on a bridge, in any VLAN.
+    @inlinable @inline(__always)
+    public static func station(_ address: IPAddress, bridge: Tag) -> Tag {
+        Tag(bits: mix(bridge.bits ^ address.high, address.low ^ 0x57a7_1005_7f4a_7c15))
+    }
+    /// An address group's members with the same last byte, for flows that match one of them exactly. A tag for each address
+    /// would give each flow a tag set of its own.
+    @inlinable
+    public static func member(_ address: IPAddress, of group: Tag) -> Tag {
+        let last = (address.family == .ipv4 ? address.high >> 32 : address.low) & 0xff
+        return Tag(bits: mix(group.bits ^ last, 0x3e3b_e700_9e37_79b9))
+    }
+    /// An address group's members, for all other flows.
+    @inlinable
+    public static func members(of group: Tag) -> Tag { Tag(bits: mix(group.bits, 0x3e3b_e700_7f4a_7c15)) }
+    /// What a bridge's ports determine for all its frames, such as its links and whether it is VLAN-aware.
     @inlinable
     public static func stations(bridge: Tag) -> Tag { Tag(bits: mix(bridge.bits, 0x57a7_1005_0000_000b)) }
 }

@@ -42,7 +42,7 @@ extension TopologyDifference {
         // Replies of pool members are recognized by address, and datagrams leave a member that is set down.
         for path in routersOfPools(old, new) { tags.insert(.router(path)) }
         for path in hairpinBridges(old, new) { tags.insert(.stations(bridge: .bridge(path))) }
-        var seen: Set<DevicePath> = []
+        var changesOfBridge: [DevicePath: (port: Port, changes: [PortChange])] = [:]
         tags.reserveCapacity(tags.count + ports.count)
         for change in portChanges {
             let path = change.path
@@ -53,26 +53,50 @@ extension TopologyDifference {
             }
             if change.before?.vxlan != change.after?.vxlan { tags.insert(.tunnelEnds) }
             for case let port? in [change.before, change.after] {
-                // All ports of a bridge are near the same bridges.
-                if port.kind == .bridge, !seen.insert(path.device).inserted { continue }
-                if port.kind == .router {
-                    for address in port.addresses {
-                        Self.insertRouteTag(address.network, router: .router(path.device), &tags)
-                    }
-                    // A router's ports decide whether a static route is usable, and which port it leaves by.
-                    for topology in [old, new] {
-                        for route in topology.routers[path.device]?.routes ?? [] where route.mayLeave(by: path) {
-                            Self.insertRouteTag(route.destination, router: .router(path.device), &tags)
-                        }
-                    }
+                if port.kind == .bridge {
+                    changesOfBridge[path.device, default: (port, [])].changes.append(change)
+                    continue
                 }
-                for bridge in linkedBridges.bridges(near: port) {
-                    tags.insert(.flood(bridge: .bridge(bridge)))
-                    tags.insert(.stations(bridge: .bridge(bridge)))
+                for address in port.addresses {
+                    Self.insertRouteTag(address.network, router: .router(path.device), &tags)
+                }
+                for bridge in linkedBridges.bridges(near: port).map(Tag.bridge) {
+                    tags.formUnion([.flood(bridge: bridge), .stations(bridge: bridge)])
                 }
             }
         }
+        // A router's ports decide whether a static route is usable, and which port it leaves by.
+        for router in Set(ports.lazy.map(\.device)) {
+            for route in [old, new].flatMap({ $0.routers[router]?.routes ?? [] }) where route.mayLeave(byOneOf: ports) {
+                Self.insertRouteTag(route.destination, router: .router(router), &tags)
+            }
+        }
+        for (port, changes) in changesOfBridge.values {
+            let near = linkedBridges.bridges(near: port).map(Tag.bridge)
+            let isWide = changes.count * near.count > Self.maxStationChanges || Self.affectsAllFrames(changes, old, new)
+            for bridge in near {
+                tags.insert(.flood(bridge: bridge))
+                tags.formUnion(isWide ? [.stations(bridge: bridge)] : changes.flatMap { $0.stationTags(on: bridge) })
+            }
+        }
         return tags
+    }
+
+    /// With more changed ports, one tag for the bridge is cheaper than tags for their addresses.
+    private static let maxStationChanges = 1024
+
+    /// Whether changed ports of one bridge matter to frames that have none of their addresses.
+    private static func affectsAllFrames(_ changes: [PortChange], _ old: Topology, _ new: Topology) -> Bool {
+        let ports = changes.flatMap { [$0.before, $0.after] }.compactMap(\.self)
+        if ports.contains(where: { $0.peer != nil || $0.segment != nil || !$0.services.isEmpty }) { return true }
+        // The first and the last port with one of these features switch it for the bridge.
+        let features: [(Port) -> Bool] = [
+            { $0.vlan != .access(0) }, { !$0.security.isEmpty }, { !$0.metadata.isEmpty },
+        ]
+        return features.contains { has in
+            guard let bridge = ports.first(where: has)?.path.device else { return false }
+            return old.ports.ports(of: bridge).contains(where: has) != new.ports.ports(of: bridge).contains(where: has)
+        }
     }
 
     /// Routers that balance a pool whose members, their configured states or monitoring changed.
@@ -98,12 +122,21 @@ extension TopologyDifference {
     }
 }
 
+extension PortChange {
+    fileprivate func stationTags(on bridge: Tag) -> [Tag] {
+        [before, after].compactMap(\.self).flatMap { port -> [Tag] in
+            let addresses = port.addresses.map(\.address) + port.allowed.map(\.prefix.address)
+            return [.station(port.mac, bridge: bridge)] + addresses.map { .station($0, bridge: bridge) }
+        }
+    }
+}
+
 extension Route {
-    /// Whether a change of the port may affect the route.
-    fileprivate func mayLeave(by port: PortPath) -> Bool {
+    /// Whether a change of these ports may affect the route.
+    fileprivate func mayLeave(byOneOf ports: Set<PortPath>) -> Bool {
         switch nextHop {
-        case .port(let own): own == port
-        case .gateway(_, let via): via == nil || via == port
+        case .port(let own): ports.contains(own)
+        case .gateway(_, let via): via.map(ports.contains) ?? true
         case .blackhole, .reject: false
         }
     }

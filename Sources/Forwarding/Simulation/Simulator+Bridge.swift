@@ -50,10 +50,11 @@ extension Simulator {
             return flood(bridge, port.device, vlan, from: index, packet)
         }
 
-        var out = fabric.station(bridge: port.device, vlan: vlan, mac: destination)
+        var out = declaredPort(bridge: port.device, vlan: vlan, mac: destination)
         if out < 0 {
             depend(on: .mac(destination, vlan: vlan, bridge: bridge.tag))
             if let tag = state.port(of: destination, vlan: vlan, bridge: bridge.tag), let known = fabric.port(tag) {
+                depend(on: tag)
                 out = known.value
                 if isTracing {
                     note("bridge", bridge: port.device, "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
@@ -190,7 +191,7 @@ extension Simulator {
         _ source: MACAddress, _ vlan: UInt16, _ index: Int32, _ port: InPlace<PortRecord>,
         _ bridge: InPlace<BridgeRecord>
     ) {
-        if fabric.station(bridge: port.device, vlan: vlan, mac: source) >= 0 { return }
+        if declaredPort(bridge: port.device, vlan: vlan, mac: source) >= 0 { return }
         let tag = Tag.mac(source, vlan: vlan, bridge: bridge.tag)
         depend(on: tag)
         if let known = state.port(of: source, vlan: vlan, bridge: bridge.tag) {

@@ -17,7 +17,7 @@ extension Simulator {
         guard key.ipProtocol == 1, let sender = key.ipSource.v4, let target = key.ipDestination.v4 else { return false }
         // Announcements (RFC 5227) are flooded.
         if sender == target { return false }
-        guard let found = fabric.neighbor(bridge: device, vlan: vlan, address: IPAddress(target)) else {
+        guard let found = declaredNeighbor(bridge: device, vlan: vlan, address: IPAddress(target)) else {
             return vlan == 0 && answerForServer(target, index, device)
         }
         // The owner probes its own address, or the owner is on the sender's side of the bridge.
@@ -87,7 +87,7 @@ extension Simulator {
         verdict.isCacheable = false
         guard key.ipTTL == 255, let source = key.ipSource.v6 else { return false }
         let target = key.ndTarget
-        guard let found = fabric.neighbor(bridge: device, vlan: vlan, address: IPAddress(target)) else {
+        guard let found = declaredNeighbor(bridge: device, vlan: vlan, address: IPAddress(target)) else {
             guard vlan == 0, !source.isUnspecified,
                 let mac = fabric.tables.responders[device]?.answered[IPAddress(target)]
             else { return false }
@@ -242,7 +242,7 @@ extension Simulator {
         if port.attachment == .peer {
             let peer = portRecords[Int(port.peer)]
             if peer.isRouter { return }
-            if fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac != nil { return }
+            if declaredNeighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac != nil { return }
         }
         verdict.learned.append(.neighbor(address, mac: mac, port: port.tag))
         if isTracing { note("arp", Int(owner), "learned that \(address) is \(mac)") }
@@ -262,7 +262,7 @@ extension Simulator {
             }
             let bridge = bridgeRecords[Int(peer.device)]
             depend(on: bridge.stationsTag)
-            if let mac = fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac {
+            if let mac = declaredNeighbor(bridge: peer.device, vlan: peer.vlan, address: address)?.mac {
                 if isTracing { note("arp", Int(index), "\(address) is \(mac) (topology)") }
                 return mac
             }

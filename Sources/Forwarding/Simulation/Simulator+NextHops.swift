@@ -112,7 +112,7 @@ extension Simulator {
         if port.attachment == .peer {
             let peer = portRecords[Int(port.peer)]
             if peer.isRouter { return peer.mac == key.etherSource }
-            if let mac = fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: route.gateway)?.mac {
+            if let mac = declaredNeighbor(bridge: peer.device, vlan: peer.vlan, address: route.gateway)?.mac {
                 return mac == key.etherSource
             }
         }

@@ -393,7 +393,7 @@ extension Simulator {
             return port.attachment == .local
         }
         depend(on: bridgeRecords[Int(link.device)].stationsTag)
-        let gateway = fabric.neighbor(bridge: link.device, vlan: link.vlan, address: route.gateway)
+        let gateway = declaredNeighbor(bridge: link.device, vlan: link.vlan, address: route.gateway)
         return gateway.map { portRecords[Int($0.owner)].attachment == .local } ?? false
     }
 

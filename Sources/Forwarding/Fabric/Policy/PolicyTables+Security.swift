@@ -208,7 +208,12 @@ extension TopologyDifference {
             else { continue }
             for name in (before?.security ?? []).union(after?.security ?? []) {
                 let group = DevicePath(tenant: path.device.tenant, name: name)
-                tags.insert(.addressGroup(PolicyTables.membersPath(group)))
+                let members = Tag.addressGroup(PolicyTables.membersPath(group))
+                tags.insert(.members(of: members))
+                for case let port? in [before, after] {
+                    if !port.allowed.isEmpty { tags.insert(members) }
+                    for own in port.addresses { tags.insert(.member(own.address, of: members)) }
+                }
             }
         }
         return tags

@@ -49,6 +49,8 @@ extension Simulator {
     /// Notes that the verdict depends on the frame's sender. Returns the VLAN of the frame as it is on a port's cable.
     private mutating func readStation(at port: InPlace<PortRecord>) -> UInt16 {
         let bridge = bridgeRecords[Int(port.device)]
+        // Every port of the bridge has this tag.
+        depend(on: bridge.floodTag)
         depend(on: bridge.stationsTag)
         verdict.mask.include(.etherSource)
         guard bridge.isVLANAware else { return port.vlan }
@@ -80,7 +82,7 @@ extension Simulator {
         let bridge = bridgeRecords[Int(port.device)]
         let vlan = readStation(at: port)
         let source = key.etherSource
-        let declared = fabric.station(bridge: port.device, vlan: vlan, mac: source)
+        let declared = declaredPort(bridge: port.device, vlan: vlan, mac: source)
         var isOwn = declared >= 0 && !shareSegment(declared, index)
         // Hosts send RARP to show switches where a station is. If the station was learned here, the frame is one of those. A
         // station that really moved outside also sends other frames.

@@ -39,7 +39,7 @@ extension Simulator {
         }
         guard isInSubnet || routed == .another else { return routed }
         verdict.mask.includeSource(prefix: source.family.width)
-        if let station = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: source) {
+        if let station = declaredNeighbor(bridge: near.device, vlan: near.vlan, address: source) {
             // Within Neutron's tenant, other ports may be those of other projects.
             let isOwnTenant = near.tenant != port.tenant && portRecords[Int(station.owner)].tenant == port.tenant
             return station.owner == index || isOwnTenant ? .sender : .another
@@ -134,7 +134,7 @@ extension Simulator {
             tenant = peer.tenant
             if !peer.isRouter, !route.gateway.isUnspecified {
                 depend(on: bridgeRecords[Int(peer.device)].stationsTag)
-                let gateway = fabric.neighbor(bridge: peer.device, vlan: peer.vlan, address: route.gateway)
+                let gateway = declaredNeighbor(bridge: peer.device, vlan: peer.vlan, address: route.gateway)
                 if let gateway { tenant = portRecords[Int(gateway.owner)].tenant }
             }
         }

@@ -25,7 +25,7 @@ extension Simulator {
         if isForged(tuple.source, on: bridge) {
             unvouched |= bit
             vouchable &= ~bit
-        } else if fabric.isGuarded(tuple.destination, on: bridge) {
+        } else if isGuarded(tuple.destination, on: bridge) {
             unvouched |= bit
             vouchable |= bit
         }
@@ -42,7 +42,7 @@ extension Simulator {
             let tag = original.vlanTCI & 0x0fff
             if tag != 0, tag != sender.vlan { return false }
         }
-        guard let station = fabric.neighbor(bridge: bridge, vlan: sender.vlan, address: source) else { return false }
+        guard let station = declaredNeighbor(bridge: bridge, vlan: sender.vlan, address: source) else { return false }
         let owner = portRecords[Int(station.owner)]
         return station.isShared || owner.receivedChain >= 0 && owner.attachment != .none
     }

@@ -300,6 +300,7 @@ extension Simulator {
             bits = rounded(group.ipv6.bits6((address.high, address.low), index), 128)
         }
         if isSource { verdict.mask.includeSource(prefix: bits) } else { verdict.mask.includeDestination(prefix: bits) }
+        depend(on: isMember && bits == address.family.width ? .member(address, of: group.tag) : .members(of: group.tag))
         return isMember != extra.isInverted
     }
 

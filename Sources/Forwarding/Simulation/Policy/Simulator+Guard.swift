@@ -15,7 +15,7 @@ extension Simulator {
         // Until the cluster has stored the machine's MAC, any MAC is accepted that isn't another port's.
         if port.macSource == .awaited {
             depend(on: fabric.bridges[Int(port.device)].stationsTag)
-            let declared = fabric.station(bridge: port.device, vlan: port.vlan, mac: key.etherSource)
+            let declared = declaredPort(bridge: port.device, vlan: port.vlan, mac: key.etherSource)
             if declared < 0 || declared == index { port.mac = key.etherSource }
         }
         if key.etherSource != port.mac, !isAllowed(port, key.etherSource) { return refuse(.spoofedMAC, index) }
@@ -184,12 +184,12 @@ extension Simulator {
         if owns(port, address, key.etherSource) { return false }
         let bridge = bridgeRecords[Int(port.device)]
         depend(on: bridge.stationsTag)
-        if let station = fabric.neighbor(bridge: port.device, vlan: vlan, address: address) {
+        if let station = declaredNeighbor(bridge: port.device, vlan: vlan, address: address) {
             return station.owner != index
         }
         if vlan == 0, fabric.tables.responders[port.device]?.answered[address] != nil { return true }
         guard let mac = address.v6?.embeddedMAC, mac != port.mac, !isAllowed(port, mac) else { return false }
-        if fabric.station(bridge: port.device, vlan: vlan, mac: mac) >= 0 { return true }
+        if declaredPort(bridge: port.device, vlan: vlan, mac: mac) >= 0 { return true }
         // Services of any bridge count, because links may join it to this one.
         if fabric.tables.bridgeOfMAC.first(mac.bits) != nil { return true }
         depend(on: .mac(mac, vlan: vlan, bridge: bridge.tag))

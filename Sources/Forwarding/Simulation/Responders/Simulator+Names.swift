@@ -82,7 +82,7 @@ extension Simulator {
             verdict.mask.includeDestination(prefix: rounded(bits, width))
             guard key.ipDestination == server.address else { continue }
             // A machine that has the address in the topology answers itself.
-            return server.isOwn && fabric.neighbor(bridge: device, vlan: 0, address: server.address) != nil
+            return server.isOwn && declaredNeighbor(bridge: device, vlan: 0, address: server.address) != nil
                 ? nil : server
         }
         return nil
@@ -199,7 +199,7 @@ extension Simulator {
         func name(_ path: PortPath) -> String { "\(path.name).\(path.device.name)" }
         let tenant = fabric.bridgePaths[Int(device)].tenant
         func found(on bridge: Int32) -> String? {
-            if let found = fabric.neighbor(bridge: bridge, vlan: 0, address: address) {
+            if let found = declaredNeighbor(bridge: bridge, vlan: 0, address: address) {
                 let isRouter = portRecords[Int(found.owner)].isRouter
                 let path = fabric.portPaths[Int(isRouter ? found.port : found.owner)]
                 if path.device.tenant == tenant { return name(path) }

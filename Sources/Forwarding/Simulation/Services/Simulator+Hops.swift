@@ -178,7 +178,7 @@ extension Simulator {
         guard from >= 0 else { return false }
         verdict.mask.include(.etherSource)
         depend(on: bridgeRecords[Int(port.device)].stationsTag)
-        let declared = fabric.station(bridge: port.device, vlan: port.vlan, mac: key.etherSource)
+        let declared = declaredPort(bridge: port.device, vlan: port.vlan, mac: key.etherSource)
         return declared >= 0 && declared != from
     }
 
@@ -290,10 +290,11 @@ extension Simulator {
     private mutating func place(of mac: MACAddress, bridge device: Int32, vlan: UInt16) -> Int32 {
         let bridge = bridgeRecords[Int(device)]
         depend(on: bridge.stationsTag)
-        let declared = fabric.station(bridge: device, vlan: vlan, mac: mac)
+        let declared = declaredPort(bridge: device, vlan: vlan, mac: mac)
         if declared >= 0 { return declared }
         depend(on: .mac(mac, vlan: vlan, bridge: bridge.tag))
         guard let tag = state.port(of: mac, vlan: vlan, bridge: bridge.tag) else { return -1 }
+        depend(on: tag)
         return fabric.port(tag)?.value ?? -1
     }
 }

@@ -154,14 +154,14 @@ extension Simulator {
         -> Int32
     {
         var mac: MACAddress?
-        if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
+        if let declared = declaredNeighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
             guard let known = declared.mac else { return declared.port }
             mac = known
         } else if case .at(let learned) = state.neighbor(address, port: own.tag) {
             mac = learned
         }
         guard let mac else { return -1 }
-        let declared = fabric.station(bridge: near.device, vlan: near.vlan, mac: mac)
+        let declared = declaredPort(bridge: near.device, vlan: near.vlan, mac: mac)
         if declared >= 0 { return declared }
         let bridge = bridgeRecords[Int(near.device)].tag
         return state.port(of: mac, vlan: near.vlan, bridge: bridge).flatMap { fabric.port($0) }?.value ?? -1
