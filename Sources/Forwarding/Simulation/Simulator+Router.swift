@@ -335,7 +335,8 @@ extension Simulator {
         guard skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
             return true
         }
-        return isHostReachable(of: portRecords[Int(route.port)])
+        // Only the host that has the NAT entry of a published port can send its replies, so there is no alternative route.
+        return portRecords[Int(route.port)].isOutside || isHostReachable(of: portRecords[Int(route.port)])
     }
 
     /// Whether packets sent to a port are likely to arrive at its host.
