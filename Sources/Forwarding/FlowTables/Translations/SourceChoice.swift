@@ -85,8 +85,10 @@ extension TranslationTable {
         if isFree(reply, zone: zone) || record(reply, zone: zone)?.original == original { return tuple.sourcePort }
         if tuple.sourcePort == 0 { return nil }
         let start = Int(truncatingIfNeeded: mix(tuple.hash(seed), 0x51ed_270b_35ad_55f1) >> 33)
-        for step in 0..<16 {
-            reply.destinationPort = UInt16(32_768 + (start + step * 1_811) % 28_232)
+        for step in 0..<256 {
+            // Linux's ephemeral range first, then all unprivileged ports.
+            let range = step < 16 ? 32_768..<61_000 : 1024..<65_536
+            reply.destinationPort = UInt16(range.lowerBound + (start + step * 1_811) % range.count)
             if isFree(reply, zone: zone) { return reply.destinationPort }
         }
         return nil
