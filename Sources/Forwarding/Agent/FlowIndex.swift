@@ -25,6 +25,8 @@ struct FlowRecord {
     /// The first tag that belongs to a connection, in the list of own tags; -1: none.
     var firstOwn: Int32 = -1
     var isLive = true
+    /// Whether it waits in ``Backlog/invalid``.
+    var isQueued = false
     /// The share that counts it; `nil` for flows of tunnels.
     var tenantShare: TenantShare?
 }
@@ -47,8 +49,6 @@ struct FlowIndex: ~Copyable {
     private static let actionsPerSet = 8
 
     private var records = Slab<FlowRecord>()
-    /// Places of the slab that hold a record, live or not, are below this.
-    private var initialized: Int32 = 0
     /// Slots by folded id.
     private var byID = HashIndex()
     private var sets: [TagSet] = []
@@ -71,7 +71,7 @@ struct FlowIndex: ~Copyable {
     private var masks: [FlowMask] = []
 
     deinit {
-        for slot in 0..<initialized { records[slot].deinitialize(count: 1) }
+        for slot in 0..<records.end where records[slot].pointee.isLive { records[slot].deinitialize(count: 1) }
     }
 
     var count: Int { byID.count }
@@ -133,8 +133,7 @@ struct FlowIndex: ~Copyable {
                 id: flow.id, sample: sample, mask: intern(flow.mask), actions: flow.actions, installed: now,
                 isStanding: isStanding, tenantShare: tenantShare)
             tenantShare?.flows.add(1, ordering: .relaxed)
-            if slot < initialized { records[slot].pointee = record } else { records[slot].initialize(to: record) }
-            initialized = max(initialized, slot + 1)
+            records[slot].initialize(to: record)
             byID[flow.id.folded] = UInt64(slot)
             link(slot, set)
             countFlow(sample.inPort, 1)
@@ -152,6 +151,8 @@ struct FlowIndex: ~Copyable {
         countFlow(records[slot].pointee.sample.inPort, -1)
         records[slot].pointee.tenantShare?.flows.subtract(1, ordering: .relaxed)
         records[slot].pointee.isLive = false
+        // A free place holds no references, so it can be overwritten or discarded.
+        records[slot].pointee.tenantShare = nil
         records[slot].pointee.actions = []
         records[slot].pointee.account = nil
         records.give(back: slot)
@@ -182,8 +183,27 @@ struct FlowIndex: ~Copyable {
         return ids
     }
 
+    /// The flows in the next places, for a walk in steps; `nil` at the end. A flow keeps its place.
+    func next(_ count: Int, at cursor: inout Int32) -> [FlowID]? {
+        guard cursor < records.end else { return nil }
+        let places = cursor..<min(records.end, cursor + Int32(count))
+        cursor = places.upperBound
+        return places.compactMap { records[$0].pointee.isLive ? records[$0].pointee.id : nil }
+    }
+
+    /// Returns whether that changed the flow's mark.
+    func setQueued(_ isQueued: Bool, _ id: FlowID) -> Bool {
+        find(id).map { exchange(&records[$0].pointee.isQueued, with: isQueued) != isQueued } ?? false
+    }
+
+    mutating func trim() {
+        records.trim()
+        ownTags.trim()
+        setsOfTag.trim()
+    }
+
     func forEach(_ body: (borrowing FlowRecord) -> Void) {
-        for slot in 0..<initialized where records[slot].pointee.isLive { body(records[slot].pointee) }
+        for slot in 0..<records.end where records[slot].pointee.isLive { body(records[slot].pointee) }
     }
 
     private mutating func intern(_ mask: FlowMask) -> Int32 {

@@ -18,6 +18,10 @@ package enum AgentLimits {
     static let floodFlowsPerSecond = 4
     /// Flows that are removed in one go, before packets get their turn.
     package static let removedAtOnce = 512
+    /// Time that a packet thread spends on its backlog before packets get at least as much.
+    static let sliceNanoseconds: UInt64 = 1_000_000
+    /// Flows that it handles between two looks at the clock.
+    static let flowsPerStep = 32
     /// Reading flow counters takes at most this fraction of a packet thread's time: one part in so many.
     package static let expiryShare: UInt64 = 25
     /// Minimum time between two readings of the flow counters.

@@ -13,6 +13,7 @@ import Wire
 extension PacketThread {
     package func wake(_ thread: any DatapathThread) {
         now = clock()
+        backlog.beginSlice(now: now)
         if index == 0, let prober {
             for probe in prober.tick(now: now) { thread.execute(probe.actions, on: OwnedPacket(bytes: probe.frame)) }
         }
@@ -25,11 +26,11 @@ extension PacketThread {
             switch message {
             case .epoch(let epoch, let changed, let reply):
                 adopt(epoch, changed, thread)
-                reply?.put(true)
+                if let reply { backlog.notifyWhenValid(reply) }
             case .invalidate(let tags):
                 // Take the parked packets out first: re-evaluated flows may start to wait for the same neighbors again.
                 let parked = neighborQueue.take(tags)
-                decideAgain(flows.flows(with: tags), thread)
+                revalidate(flows.flows(with: tags), thread)
                 resume(parked, thread)
                 decide(stateQueryQueue.take(tags), isOver: false, thread)
                 for tag in undecided.isEmpty ? [] : tags {
@@ -37,15 +38,17 @@ extension PacketThread {
                 }
             case .unknown(let tags): decide(stateQueryQueue.take(unknown: tags, now: now), isOver: true, thread)
             case .arrival(let key): if installsStanding { installArrival(key, thread) }
-            case .removeIdle(let of): if of == index { removeIdle(thread) }
             case .confirm(let expiring): confirm(expiring, thread)
-            case .inherit(let inherited): inherit(inherited, thread)
-            case .report(let reply): reply.put(report(thread))
+            case .inherit(let inherited): backlog.inherited = (inherited[...], InheritedUse(inherited))
+            case .report, .reportUse: backlog.requests.append(message)
+            case .count, .rules, .measures:
+                // Fresh counters, unless reading them would take too much of the thread's time.
+                if backlog.sweep == nil, now >= backlog.nextReading {
+                    backlog.requests.append(message)
+                } else {
+                    reply(to: message, flows: [])
+                }
             case .check(let id, let reply): reply.put(flows.find(id).map { isStale(flows[$0]) } ?? false)
-            case .count(let reply):
-                refreshCounts(thread)
-                counters.drops = counts.drops
-                reply.put(counters)
             case .deliver(let answer, let question): deliver(answer, to: question, thread, generation: 0)
             case .deliverPage(let response, let page): deliver(response, to: page, thread, generation: 0)
             case .deliverAll(let frames, let port):
@@ -55,15 +58,6 @@ extension PacketThread {
                 guard let number = epoch.fabric.port(port).flatMap(epoch.number(of:)) else { continue }
                 for frame in frames { thread.execute([.output(number)], on: OwnedPacket(bytes: frame)) }
             case .announce(let addresses): counters.rateLimited &+= UInt64(addressSchedule.add(addresses, now: now))
-            case .reportUse(let reply):
-                reportUse(thread)
-                reply?.put(true)
-            case .rules(let reply):
-                refreshCounts(thread)
-                reply.put(counts.rules)
-            case .measures(let port, let reply):
-                refreshCounts(thread)
-                reply.put(counts.measures(of: port))
             case .trafficLog(let reply): reply.put(trafficLog)
             }
         }
@@ -83,21 +77,12 @@ extension PacketThread {
             }
         }
         if !silent.isEmpty { announce(silent) }
-        if now >= nextExpiry {
-            expire(thread)
-            // Reading the counters of many flows takes a while. The longer it takes, the less often it is done.
-            let took = clock() &- now
-            nextExpiry = now &+ max(AgentLimits.expiryIntervalNanoseconds, took * AgentLimits.expiryShare)
-            if index == 0 {
-                let forgotten = state.expire(now: now)
-                if !forgotten.isEmpty { announce(forgotten) }
-                let expiring = state.expiring(now: now)
-                if !expiring.isEmpty { broadcast(.confirm(expiring)) }
-            }
-        }
+        workOnBacklog(thread)
     }
 
-    package var nextWake: UInt64? { index == 0 ? min(prober?.due ?? .max, addressSchedule.next) : nil }
+    package var nextWake: UInt64? {
+        min(backlog.nextWake, index == 0 ? min(prober?.due ?? .max, addressSchedule.next) : .max)
+    }
 
     func adopt(_ epoch: Epoch, _ changed: Set<Tag>, _ thread: any DatapathThread) {
         if epoch.fabric.lineage != self.epoch.fabric.lineage {
@@ -107,18 +92,13 @@ extension PacketThread {
             refusals.removeAll()
             questionBudget.removeAll()
         }
-        // Flows that go with their port must first report that their handshake was completed.
-        if !stateful.isEmpty, epoch.hasOtherPorts(than: self.epoch),
-            flows.flows(with: changed).contains(where: { stateful[$0]?.reportedUse == 0 })
-        {
-            reportUse(thread)
-        }
+        let hasOtherPorts = !stateful.isEmpty && epoch.hasOtherPorts(than: self.epoch)
         self.epoch = epoch
         flowShares.removeAll(keepingCapacity: true)
         counts.adopt(epoch.fabric, changed: changed)
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
         noteAdvertisements()
-        decideAgain(flows.flows(with: changed), thread)
+        revalidate(flows.flows(with: changed), portsChanged: hasOtherPorts, thread)
         if installsStanding { installStanding(thread) }
         releaseStrays(thread)
         resume(neighborQueue.takeAll(), thread)
@@ -247,8 +227,8 @@ extension PacketThread {
 
     /// Re-evaluates flows of an earlier run from their keys. Flows that are still right are installed over themselves, which leaves no gap.
     /// The others are removed.
-    func inherit(_ inherited: [InheritedFlow], _ thread: any DatapathThread) {
-        let use = InheritedUse(inherited)
+    func inherit(_ inherited: [InheritedFlow], use: InheritedUse? = nil, _ thread: any DatapathThread) {
+        let use = use ?? InheritedUse(inherited)
         for old in inherited {
             guard let id = old.id, flows.find(id) == nil else { continue }
             if epoch.ingress(old.key.inPort) != nil {
@@ -287,41 +267,6 @@ extension PacketThread {
         send(frame, leaving: port, thread, generation: 1)
     }
 
-    private func reportUse(_ thread: any DatapathThread) {
-        readStatistics(thread)
-        keepConnections(thread)
-    }
-
-    func expire(_ thread: any DatapathThread) {
-        reportUse(thread)
-        trafficLog.advance(to: now)
-        idle.removeAll(keepingCapacity: true)
-        flows.forEach { record in if isIdle(record) { idle.append(record.id) } }
-        removeIdle(thread)
-    }
-
-    private func isIdle(_ record: borrowing FlowRecord) -> Bool {
-        let used = max(record.installed, record.statistics.usedNanoseconds)
-        return !record.isStanding && now > used &+ idleLimit(record.statistics.tcpFlags)
-    }
-
-    /// Removes idle flows, a limited number at a time. After a flood there are many, and packets must not wait for all.
-    func removeIdle(_ thread: any DatapathThread) {
-        for id in idle.suffix(AgentLimits.removedAtOnce) {
-            guard let slot = flows.find(id), isIdle(flows[slot]) else { continue }
-            remove(id, isIdle: true, thread)
-            counters.expired &+= 1
-        }
-        idle.removeLast(min(idle.count, AgentLimits.removedAtOnce))
-        if !idle.isEmpty { broadcast(.removeIdle(thread: index)) }
-    }
-
-    /// Time without packets after which a flow is removed. Flows of closed connections go sooner.
-    private func idleLimit(_ flags: UInt16) -> UInt64 {
-        if flags & TCPFlags.rst != 0 { return AgentLimits.idleResetNanoseconds }
-        return flags & TCPFlags.fin != 0 ? AgentLimits.idleEndedNanoseconds : AgentLimits.idleNanoseconds
-    }
-
     /// Flows that would be decided differently now; for simulations of whole clusters. Once all learned state is processed, there are none.
     package func stale() -> [FlowReport] {
         var list: [FlowReport] = []
@@ -345,15 +290,6 @@ extension PacketThread {
         return simulator.verdict.beginsConnection || flow.actions != record.actions || flow.id != record.id
     }
 
-    func report(_ thread: any DatapathThread) -> [FlowReport] {
-        readStatistics(thread)
-        var list: [FlowReport] = []
-        flows.forEach { record in
-            let record = copy record
-            list.append(FlowReport(record, mask: flows.mask(of: record), epoch: epoch, now: now))
-        }
-        return list
-    }
 }
 
 extension PacketLayout {

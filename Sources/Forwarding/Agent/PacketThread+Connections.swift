@@ -74,22 +74,18 @@ extension PacketThread {
     }
 
     /// Reports to connections what their flows carried since the last call.
-    func keepConnections(_ thread: any DatapathThread) {
+    func keepConnections(of ids: [FlowID], _ thread: any DatapathThread) {
         let (syn, ack, blocked) = (
             UInt16(ConnectionFlags.syn), UInt16(ConnectionFlags.ack), UInt16(ConnectionFlags.blocked)
         )
         var newEntries = NewLogEntries()
-        for (id, flow) in stateful {
-            guard let slot = flows.find(id) else {
-                stateful[id] = nil
-                continue
-            }
+        for id in ids {
+            guard let flow = stateful[id], let slot = flows.find(id) else { continue }
             let statistics = flows[slot].statistics
             var flags = statistics.tcpFlags & ~flow.flags
             guard statistics.usedNanoseconds > flow.reportedUse || flags != 0 else { continue }
             if flow.isOutdated(state) {
                 // The next packet shows the state of the connection.
-                stateful[id] = nil
                 remove(id, thread)
                 guard flow.showsAcknowledgement(statistics, state) else { continue }
                 flags = ack
@@ -115,6 +111,6 @@ extension PacketThread {
                 _ = state.learn(learned, now: used, newEntries: &newEntries)
             }
         }
-        epoch.replication?.replicate(newEntries, first: [], now: now)
+        if !newEntries.isEmpty { epoch.replication?.replicate(newEntries, first: [], now: now) }
     }
 }

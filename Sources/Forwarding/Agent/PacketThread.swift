@@ -27,8 +27,6 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case arrival(FlowKey)
         /// Learned entries that expire soon unless they are still in use.
         case confirm([Learned])
-        /// Continue to remove the idle flows of one thread.
-        case removeIdle(thread: Int)
         /// Flows of an earlier run: keep those that are still right, remove the others.
         case inherit([InheritedFlow])
         /// Update rows by the counters of their flows now.
@@ -112,18 +110,14 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var trafficLog = TrafficLog()
     /// `nil` unless threads share flows.
     let counted: CountedFlows?
-    /// Time from which a report may have the flows' counters read again.
-    var nextReading: UInt64 = 0
     let captures: Captures
-    var nextExpiry: UInt64 = 0
     /// Schedule of router advertisements to machines.
     var advertised = AdvertisementSchedule()
     /// Schedule of multicast membership queries to machines.
     var groupSchedule = GroupSchedule()
     var addressSchedule = AddressSchedule()
     let claims: ClaimInbox
-    /// Idle flows that are still to be removed.
-    var idle: [FlowID] = []
+    var backlog = Backlog()
     var now: UInt64 = 0
 
     /// - Parameters:
@@ -266,6 +260,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     func remove(_ id: FlowID, isIdle: Bool = false, _ thread: any DatapathThread) {
         if isIdle { thread.remove(id) } else { settle(id, removing: true, thread) }
         counted?.forget(id)
+        if !stateful.isEmpty { stateful[id] = nil }
         flows.remove(id)
     }
 

@@ -113,8 +113,15 @@ public protocol DatapathThread: AnyObject {
     func execute(_ actions: [Action], on packet: borrowing UpcallPacket)
     /// Applies actions to a packet that was kept or created.
     func execute(_ actions: [Action], on packet: OwnedPacket)
-    /// Calls `body` for every flow that this thread installed, with its counters.
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void)
+    /// Calls `body` with the counters of each of these flows that exists. Pass at most 64.
+    func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void)
+}
+
+extension DatapathThread {
+    /// Reads the flows one by one.
+    public func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void) {
+        for id in ids { if let statistics = statistics(of: id, removing: false) { body(id, statistics) } }
+    }
 }
 
 /// Decides what happens to packets that match no flow. A handler belongs to one packet thread and is called only there.
@@ -284,6 +291,8 @@ public struct DatapathStatistics: Sendable, Equatable {
     public var lost: UInt64 = 0
     /// Times that the queue of upcalls overflowed. ``lost`` includes the upcalls lost by that if the engine counts them.
     public var overflows: UInt64 = 0
+    /// Large floods dropped because too many were waiting.
+    public var droppedFloods: UInt64 = 0
     /// Packets dropped because their checksum or segmentation record was invalid.
     public var malformed: UInt64 = 0
     /// Tunnel packets dropped by ``Datapath/setTunnelSources(_:)``.

@@ -73,10 +73,12 @@ final class ConnectionRows: TrackedRows {
         return merged == .news ? [.connection(tuple, zone: zone), .connection(tuple.pair, zone: zone)] : []
     }
 
-    func expire(now: UInt64) -> [Tag] {
+    func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in
             state.now = max(state.now, now)
-            return state.table.expire(now: now, looking: StateLimits.connectionsLookedAt)
+            if step == 0 { state.table.records.trim() }
+            guard step * StateLimits.expiryStep < state.table.records.placeCount else { return nil }
+            return state.table.expire(now: now, looking: StateLimits.expiryStep)
         }
     }
 }

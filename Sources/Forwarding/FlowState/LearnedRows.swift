@@ -191,10 +191,12 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     }
 
     /// Removes expired entries. Returns the tags of these and of entries whose value no longer applies.
-    func expire(now: UInt64) -> [Tag] {
+    func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in
+            let places = state.entries.indices.dropFirst(step * StateLimits.expiryStep).prefix(StateLimits.expiryStep)
+            if places.isEmpty { return nil }
             var tags: [Tag] = []
-            for place in state.entries.indices where state.entries[place].isTaken {
+            for place in places where state.entries[place].isTaken {
                 if state.entries[place].expires <= now {
                     tags.append(state.entries[place].key.tag)
                     remove(&state, Int32(place), now)

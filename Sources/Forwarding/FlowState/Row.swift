@@ -62,8 +62,8 @@ package enum LearnOutcome: Sendable, Equatable {
 protocol RowTable: AnyObject, Sendable {
     /// Sets this host's number and clock for the stamps of new rows.
     func set(_ stamps: RowStamps)
-    /// Removes expired rows. Returns the tags of flows to decide again.
-    func expire(now: UInt64) -> [Tag]
+    /// See ``StateTable/expire(now:step:)``.
+    func expire(now: UInt64, step: Int) -> [Tag]?
     /// Reads past a row, whose first byte `form` is already read.
     func skip(_ reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes)
     /// Appends the row at a place if `entry` is still its latest log entry.

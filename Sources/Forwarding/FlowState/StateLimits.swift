@@ -48,8 +48,8 @@ package enum StateLimits {
     package static let confirmNanoseconds: UInt64 = 18_000_000_000
     /// Known connections.
     package static let connections = 1_048_576
-    /// Places of the connection table that one round of expiry checks. Twenty rounds cover the whole table.
-    package static let connectionsLookedAt = 65_536
+    /// Places of each table that one step of expiry checks while the table is locked.
+    static let expiryStep = 1024
     /// Default limits of connections per port and per tenant.
     package static let connectionBounds = ConnectionBounds(perPort: 65_536, perTenant: 262_144)
     /// Default limits of translated connections per port and per tenant.

@@ -285,8 +285,20 @@ package final class StateTable: FlowStateView {
 
     /// Removes expired entries. Returns the tags of flows to decide again.
     package func expire(now: UInt64) -> Set<Tag> {
+        var tags: Set<Tag> = []
+        for step in 0... {
+            guard let more = expire(now: now, step: step) else { break }
+            tags.formUnion(more)
+        }
+        return tags
+    }
+
+    /// The same in short steps, counted from 0. Returns `nil` after the last step.
+    package func expire(now: UInt64, step: Int) -> Set<Tag>? {
+        let parts = RowKind.allCases.compactMap { table($0).expire(now: now, step: step) }
+        var tags = Set(parts.joined())
+        if step > 0 { return parts.isEmpty ? nil : tags }
         ended.expire(now: now)
-        var tags = Set(RowKind.allCases.flatMap { table($0).expire(now: now) })
         unreachable.withLock { unreachable in
             for (neighbor, until) in unreachable where until <= now {
                 unreachable[neighbor] = nil

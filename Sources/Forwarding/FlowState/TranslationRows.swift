@@ -86,11 +86,15 @@ final class TranslationRows: TrackedRows {
     }
 
     /// Removes expired connections and fragments. Returns the tags of the connections.
-    func expire(now: UInt64) -> [Tag] {
+    func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in
             state.now = max(state.now, now)
-            for (key, entry) in state.fragments where entry.expires <= now { state.fragments[key] = nil }
-            return state.table.expire(now: now, looking: StateLimits.connectionsLookedAt)
+            for (key, entry) in step == 0 ? state.fragments : [:] where entry.expires <= now {
+                state.fragments[key] = nil
+            }
+            if step == 0 { state.table.records.trim() }
+            guard step * StateLimits.expiryStep < state.table.records.placeCount else { return nil }
+            return state.table.expire(now: now, looking: StateLimits.expiryStep)
         }
     }
 

@@ -122,6 +122,7 @@ package final class Node: Sendable {
             ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
             ExposedSecretsController(replica: replica),
             LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
+            MemoryController(hostThread: hostThread),
             MigrationController(name: name, replica: replica, workloads: agent.machines),
             MonitorPortController(replica: replica, candidates: { peers.healthCheckHosts($0, flowState) }),
             RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),

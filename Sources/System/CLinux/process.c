@@ -338,6 +338,11 @@ int cl_wait(int pid, int no_hang, int *status)
     return result;
 }
 
+void cl_trim_heaps(void)
+{
+    malloc_trim(0);
+}
+
 void cl_limit_heaps(int count, int spare)
 {
     mallopt(M_ARENA_MAX, count);

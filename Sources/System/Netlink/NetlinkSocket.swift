@@ -154,6 +154,21 @@ package final class NetlinkSocket: @unchecked Sendable {  // one thread at a tim
         try collect(sequence, action) { _ in }
     }
 
+    /// Sends lookups in one system call, and passes the replies to `body`. Refused lookups are skipped. All replies must fit
+    /// the receive buffer: the kernel has queued them when the call returns.
+    package func query(_ messages: [NetlinkMessage], _ action: String, _ body: (NetlinkReader) -> Void) throws {
+        if messages.isEmpty { return }
+        sequence &+= 1
+        var bytes: [UInt8] = []
+        for var message in messages {
+            message.finish(flags: message.flags | 0x1, sequence: sequence)
+            bytes += message.bytes
+        }
+        try send(bytes, action)
+        let isWhole = try drain { if $0.sequence == sequence, $0.type != 2 { body($0) } }
+        if !isWhole { throw SystemError(ENOBUFS, action) }
+    }
+
     /// Sends bytes as they are.
     package func send(_ bytes: [UInt8], _ action: @autoclosure () -> String) throws {
         let sent = bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, $0.count, 0) }

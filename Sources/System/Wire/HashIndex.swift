@@ -56,7 +56,7 @@ public struct HashIndex: ~Copyable {
                     count += 1
                     slots[at].key = key
                     slots[at].value = newValue
-                    if count * 2 > mask { grow() }
+                    if count * 2 > mask { resize(to: (mask + 1) * 2) }
                 } else {
                     slots[at].value = newValue
                 }
@@ -101,13 +101,14 @@ public struct HashIndex: ~Copyable {
             at = (at + 1) & mask
         }
         slots[hole].key = 0
+        if mask > 4096, count * 32 < mask { resize(to: (mask + 1) / 8) }
     }
 
-    private mutating func grow() {
+    private mutating func resize(to capacity: Int) {
         let old = slots
         let oldCount = mask + 1
-        mask = oldCount * 2 - 1
-        slots = HashIndex.zeroed(oldCount * 2)
+        mask = capacity - 1
+        slots = HashIndex.zeroed(capacity)
         for index in 0..<oldCount where old[index].key != 0 { slots[position(old[index].key)] = old[index] }
         HashIndex.release(old, oldCount)
     }

@@ -26,6 +26,13 @@ enum LargePages {
         return start
     }
 
+    /// Returns the whole pages in a range to the system. They stay mapped, and read as zeros.
+    static func discard(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
+        let page = Int(getpagesize())
+        let skipped = -Int(bitPattern: start) & (page - 1)
+        if bytes - skipped >= page { madvise(start + skipped, (bytes - skipped) & -page, MADV_DONTNEED) }
+    }
+
     /// Frees what ``take(_:)`` allocated.
     @usableFromInline
     static func give(back start: UnsafeMutableRawPointer, _ bytes: Int) { munmap(start, bytes) }

@@ -10,6 +10,8 @@ public struct Slab<Element>: ~Copyable {
     @usableFromInline var chunks: [UnsafeMutablePointer<Element>] = []
     @usableFromInline var free: [Int32] = []
     @usableFromInline var used = 0
+    /// The most values that ``trim()`` has seen since it last released memory.
+    @usableFromInline var peak = 0
     /// Memory of the groups: chunks that share large pages.
     @usableFromInline var groups: [UnsafeMutableRawPointer] = []
 
@@ -54,11 +56,28 @@ public struct Slab<Element>: ~Copyable {
     @inlinable
     public mutating func give(back place: Int32) { free.append(place) }
 
+    /// Releases the memory of empty chunks once half of the values are gone, and fills the lowest places first from then on.
+    /// Free places may read as zeros afterwards. Call it regularly; most calls do nothing.
+    public mutating func trim() {
+        let live = used - free.count
+        peak = max(peak, live)
+        guard peak - live >= max(live, Slab.chunkSize / 4) else { return }
+        peak = live
+        var isFree = [Bool](repeating: false, count: used)
+        for place in free { isFree[Int(place)] = true }
+        for chunk in chunks.indices.dropFirst(Slab.smallChunks)
+        where !isFree.dropFirst(chunk * Slab.chunkSize).prefix(Slab.chunkSize).contains(false) {
+            LargePages.discard(chunks[chunk], Slab.chunkBytes)
+        }
+        used = isFree.lastIndex(of: false).map { $0 + 1 } ?? 0
+        free = (0..<Int32(used)).reversed().filter { isFree[Int($0)] }
+    }
+
     @inlinable @inline(__always)
     public subscript(_ place: Int32) -> UnsafeMutablePointer<Element> {
         chunks[Int(place) / Slab.chunkSize] + Int(place) % Slab.chunkSize
     }
 
-    /// All places allocated so far are below this one.
+    /// All places in use are below this one.
     @inlinable public var end: Int32 { Int32(used) }
 }

@@ -31,9 +31,6 @@ final class NotingThread: DatapathThread {
         defer { if removing { remove(id) } }
         return installed[id] == nil ? nil : statistics[id]
     }
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
-        for (id, carried) in statistics where installed[id] != nil { body(id, carried) }
-    }
 }
 
 /// A packet thread of host h1 in a drawing, its ports numbered in order of name from 1.

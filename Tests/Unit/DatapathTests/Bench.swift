@@ -148,7 +148,7 @@ final class Bench {
             $0.append { thread in
                 body(thread)
                 // Reading the flows has what was asked before it done.
-                thread.forEachFlow { _, _ in }
+                thread.statistics(of: []) { _, _ in }
                 reply.put(true)
             }
         }
@@ -186,7 +186,9 @@ final class Bench {
         handler.tasks.withLock {
             $0.append { thread in
                 var result: FlowStatistics?
-                thread.forEachFlow { other, statistics in if other == id { result = statistics } }
+                thread.statistics(of: [FlowID(high: 1, low: 2), id]) { other, statistics in
+                    if other == id { result = statistics }
+                }
                 reply.put(result)
             }
         }

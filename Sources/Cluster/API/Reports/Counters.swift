@@ -46,6 +46,11 @@ package struct PacketCounts: Counts {
             "malformed", { $0.datapath?.malformed }, packets("malformed"),
             help: "Packets dropped for an invalid checksum or segmentation record."),
         Counter(
+            "floods dropped", { $0.datapath?.droppedFloods },
+            Metric(
+                "selvage_datapath_floods_dropped_total",
+                "Floods to many ports that were dropped because too many were waiting.")),
+        Counter(
             "tunnel packets of strangers", { $0.strangers },
             Metric("selvage_tunnel_strangers_total", "Tunnel packets dropped because their source is no host.")),
         Counter(

@@ -25,5 +25,10 @@ package final class CountedFlows: Sendable {
         }
     }
 
-    func forget(_ id: FlowID) { counted.withLock { $0[id] = nil } }
+    func forget(_ id: FlowID) {
+        counted.withLock { counted in
+            counted[id] = nil
+            counted.trim()
+        }
+    }
 }

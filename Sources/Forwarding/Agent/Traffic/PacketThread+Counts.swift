@@ -37,14 +37,12 @@ extension PacketThread {
         add(Amount(packets: 1, bytes: UInt64(length)), to: account, key, .exact)
     }
 
-    func readStatistics(_ thread: any DatapathThread) {
-        let began = clock()
-        thread.forEachFlow(take)
-        nextReading = began &+ (clock() &- began) * AgentLimits.expiryShare
+    /// Reads the counters of up to ``AgentLimits/flowsPerStep`` flows, and reports their use to their connections.
+    func refresh(_ ids: [FlowID], _ thread: any DatapathThread) {
+        if ids.isEmpty { return }
+        thread.statistics(of: ids, take)
+        if !stateful.isEmpty { keepConnections(of: ids, thread) }
     }
-
-    /// Reads the counters for a report, unless that would take too much of the thread's time.
-    func refreshCounts(_ thread: any DatapathThread) { if now >= nextReading { readStatistics(thread) } }
 
     /// Counts what a flow carried since it was last read.
     func settle(_ id: FlowID, removing: Bool, _ thread: any DatapathThread) {

@@ -231,10 +231,14 @@ final class KernelControl {
     // MARK: - Flows
 
     /// Reads ids and counters of all flows. With keys, masks and actions it would cost seven times as much.
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) throws {
-        var message = message(families.flow, 3)
-        message.attribute(10, UInt32(7))  // OVS_FLOW_ATTR_UFID_FLAGS: omit key, mask and actions
-        try socket.walk(message, "read flow counters") { reader in
+    func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void) throws {
+        let requests = ids.map { id in
+            var message = message(families.flow, 3)
+            message.attribute(9, bytes: withUnsafeBytes(of: (id.high, id.low)) { Array($0) })
+            message.attribute(10, UInt32(7))  // OVS_FLOW_ATTR_UFID_FLAGS: omit key, mask and actions
+            return message
+        }
+        try socket.query(requests, "read flow counters") { reader in
             var id: FlowID?
             var statistics = FlowStatistics()
             reader.forEachAttribute(from: 8) { type, value in KernelControl.read(type, value, &id, &statistics) }

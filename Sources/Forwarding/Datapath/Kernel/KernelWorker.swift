@@ -48,6 +48,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     private let families: KernelControl.Families
     var handler: (any UpcallHandler)?
 
+    private var schedule = WakeSchedule()
     private var requests: MessageBuffer
     private let memory: UnsafeMutableRawPointer
     private let messages: UnsafeMutablePointer<cl_message>
@@ -87,7 +88,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     // MARK: - The loop
 
     func run() {
-        var schedule = WakeSchedule()
+
         while !isStopping.load(ordering: .relaxed) {
             var polls = [
                 pollfd(fd: upcallSocket.descriptor, events: Int16(POLLIN), revents: 0),
@@ -99,14 +100,17 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             // Upcalls that arrived meanwhile are served without polling.
             var rounds = 0
             while polls[0].revents != 0, rounds < KernelLimits.roundsBetweenPolls, serve() { rounds += 1 }
-            let now = cl_monotonic_ns()
-            if isWoken || schedule.isDue(now: now) {
-                handler?.wake(self)
-                schedule.called(now: now, wanted: handler?.nextWake)
-                send()
-                drainRefusals()
-            }
+            wakeHandler(force: isWoken)
         }
+    }
+
+    private func wakeHandler(force: Bool = false) {
+        let now = cl_monotonic_ns()
+        guard force || schedule.isDue(now: now) else { return }
+        handler?.wake(self)
+        schedule.called(now: now, wanted: handler?.nextWake)
+        send()
+        drainRefusals()
     }
 
     /// Reads and serves up to a window of upcalls. Returns false if there were none.
@@ -143,7 +147,9 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         }
         let isShared = perPort.count > 1
         var served: [UInt32: Int] = [:]
-        for upcall in parsed {
+        for (index, upcall) in parsed.enumerated() {
+            // A window of floods may take longer than the BFD interval.
+            if index % 8 == 7 { wakeHandler() }
             if isShared {
                 let before = served[upcall.key.inPort, default: 0]
                 served[upcall.key.inPort] = before + 1
@@ -335,8 +341,8 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         return statistics
     }
 
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
+    func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void) {
         send()
-        DroppedErrors.unlessGone("flows in use may be taken for idle") { try control.forEachFlow(body) }
+        DroppedErrors.unlessGone("flows in use may be taken for idle") { try control.statistics(of: ids, body) }
     }
 }

@@ -189,10 +189,6 @@ final class FlowTable {
         graveyard.removeAll(keepingCapacity: true)
     }
 
-    func forEach(_ body: (FlowPointer) -> Void) {
-        byID.forEachValue { body(FlowTable.pointer($0)) }
-    }
-
     /// Moves masks with many hits forward. Overlapping flows agree, so any order is right.
     func reorder() {
         for index in 1..<max(1, subtableCount) where subtables[index].hits > subtables[index - 1].hits {
@@ -236,7 +232,7 @@ final class FlowTable {
 
     private func insert(_ flow: FlowPointer, _ index: Int) {
         let table = subtables + index
-        if (table.pointee.count + 1) * 2 > table.pointee.capacity { grow(table) }
+        if (table.pointee.count + 1) * 2 > table.pointee.capacity { resize(table, to: table.pointee.capacity * 2) }
         place(flow, table)
         table.pointee.count += 1
     }
@@ -248,12 +244,12 @@ final class FlowTable {
         table.pointee.slots[at] = flow
     }
 
-    private func grow(_ table: UnsafeMutablePointer<Subtable>) {
+    private func resize(_ table: UnsafeMutablePointer<Subtable>, to capacity: Int) {
         let old = table.pointee.slots
         let oldCapacity = table.pointee.capacity
-        table.pointee.capacity = oldCapacity * 2
-        table.pointee.slots = .allocate(capacity: oldCapacity * 2)
-        table.pointee.slots.initialize(repeating: nil, count: oldCapacity * 2)
+        table.pointee.capacity = capacity
+        table.pointee.slots = .allocate(capacity: capacity)
+        table.pointee.slots.initialize(repeating: nil, count: capacity)
         for at in 0..<oldCapacity {
             if let flow = old[at] { place(flow, table) }
         }
@@ -276,6 +272,7 @@ final class FlowTable {
             place(moved, table)
             next = (next + 1) & wrap
         }
+        if wrap > 4096, table.pointee.count * 32 < wrap { resize(table, to: (wrap + 1) / 8) }
         if table.pointee.count == 0 {
             table.pointee.slots.deallocate()
             subtableCount -= 1

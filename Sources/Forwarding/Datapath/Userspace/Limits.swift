@@ -25,6 +25,14 @@ enum UserspaceLimits {
     static let connections = 1 << 20
     /// Rounds over ports that had frames before all descriptors are polled again.
     static let roundsBetweenPolls = 4
+    /// Time after which no further round begins.
+    static let roundsNanoseconds: UInt64 = 1_000_000
+    /// A frame with more actions is a large flood, and goes through the ``FloodQueue``.
+    static let directActions = 128
+    /// Actions of queued floods between two polls, unless one flood has more.
+    static let floodActionsPerPoll = 1024
+    /// Memory for the floods that wait on one packet thread, bytes, and for those of one ingress port.
+    static let (floodBytes, floodBytesPerPort) = (32 << 20, 4 << 20)
     /// Upcalls caused by actions on one packet, nested. This ends action lists that pass the packet up again and again.
     static let nestedUpcalls = 4
 }

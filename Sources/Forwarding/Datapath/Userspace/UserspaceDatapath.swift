@@ -298,6 +298,7 @@ package final class UserspaceDatapath: Datapath {
             let one = perform(on: worker) { worker in
                 var one = DatapathStatistics()
                 one.hits = worker.hits
+                one.droppedFloods = worker.floods.dropped
                 one.misses = worker.misses
                 one.malformed = worker.malformed
                 one.strangers = worker.receiver.strangers
@@ -308,6 +309,7 @@ package final class UserspaceDatapath: Datapath {
                 return one
             }
             sum.hits += one.hits
+            sum.droppedFloods += one.droppedFloods
             sum.misses += one.misses
             sum.malformed += one.malformed
             sum.strangers += one.strangers

@@ -67,6 +67,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     let takesPriority = UserspaceDatapath.takesPriority
     let epoll: Descriptor
     let table = FlowTable()
+    let floods = FloodQueue()
     let tracker: UserspaceTracker
     let ports: UnsafeMutablePointer<WorkerPort>
     /// Indexed by meter number. All workers have the same ones.
@@ -189,11 +190,11 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
         var (wakes, packets) = (0, 0)
         now = cl_monotonic_ns()
         while !isStopping.load(ordering: .relaxed) {
-            let isIdle = active.isEmpty
+            let isIdle = active.isEmpty && floods.isEmpty
             let idleSince = now
             let ready = cl_epoll_wait(
                 epoll.number, &data, &events, 64,
-                active.isEmpty ? (locality.wantsQuiet ? 1 : schedule.milliseconds(now: cl_monotonic_ns())) : 0)
+                isIdle ? (locality.wantsQuiet ? 1 : schedule.milliseconds(now: cl_monotonic_ns())) : 0)
             if ready == 0, locality.wantsQuiet { locality.moveInQuiet() }
             var isWoken = false
             for index in 0..<max(0, Int(ready)) {
@@ -206,9 +207,11 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
             }
             if isWoken { takeMail() }
             var round = 0
+            var roundsEnd: UInt64 = 0
             while !active.isEmpty, round < UserspaceLimits.roundsBetweenPolls {
                 round += 1
                 now = cl_monotonic_ns()
+                if round == 1 { roundsEnd = now + UserspaceLimits.roundsNanoseconds } else if now > roundsEnd { break }
                 if isIdle, round == 1, now &- idleSince > Worker.sleepNanoseconds { wakes += 1 }
                 active.removeAll { port in
                     let count = receive(port)
@@ -216,24 +219,42 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
                     return count < UserspaceLimits.burst
                 }
             }
+            if !floods.isEmpty { sendFloods() }
             if !active.isEmpty, locality.isHeld { locality.letGo() }
             now = cl_monotonic_ns()
             if now >= nextSample {
                 nextSample = now + WakeSchedule.tick
                 locality.tick(wakes: wakes, packets: packets, now: now)
                 (wakes, packets) = (0, 0)
+                table.reorder()
             }
             if now >= nextLook {
                 nextLook = now + 1_000_000_000
                 mendRings()
+                table.emptyGraveyard()
             }
             if isWoken || schedule.isDue(now: now) {
                 handler?.wake(self)
                 schedule.called(now: now, wanted: handler?.nextWake)
-                table.reorder()
                 flush()
             }
         }
+    }
+
+    private func sendFloods() {
+        var batch: [FloodQueue.Flood] = []
+        var actions = 0
+        while actions < UserspaceLimits.floodActionsPerPoll, let flood = floods.next() {
+            run(flood.program, &flood.frame)
+            actions += flood.program.count
+            batch.append(flood)
+        }
+        withExtendedLifetime(batch) { flush() }
+    }
+
+    @inline(__always)
+    private func runOrQueue(_ program: Program, _ frame: inout FrameInHand) {
+        if program.count > UserspaceLimits.directActions { floods.add(program, frame) } else { run(program, &frame) }
     }
 
     private func takeMail() {
@@ -274,7 +295,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
             if only >= 0 {
                 output(UInt32(only), &frame, tunnel: nil, length: .max)
             } else {
-                run(flow.pointee.program, &frame)
+                runOrQueue(flow.pointee.program, &frame)
             }
         } else {
             misses &+= 1
@@ -348,12 +369,8 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     private func execute(_ actions: [Action], _ frame: inout FrameInHand) {
         if actions.isEmpty { return }
         let program = Program(actions)
-        run(program, &frame)
+        runOrQueue(program, &frame)
         program.free()
-    }
-
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
-        table.forEach { body($0.pointee.id, Self.statistics(of: $0)) }
     }
 
     func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {

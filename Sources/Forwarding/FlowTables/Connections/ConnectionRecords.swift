@@ -59,6 +59,10 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     @inline(__always)
     subscript(_ place: Int32) -> Slot { slab[place] }
 
+    package var placeCount: Int { Int(slab.end) }
+
+    package mutating func trim() { slab.trim() }
+
     // MARK: - Limits
 
     /// Counts a new connection beside `total` others. Returns its place in ``quota``; `nil` if a limit is reached.

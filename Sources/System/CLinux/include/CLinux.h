@@ -208,6 +208,13 @@ int cl_thread_start(const char *name, void *(*body)(void *), void *context, uint
 void cl_thread_join(uint64_t thread);
 // Has malloc make so many heaps for threads, and give freed memory back to the system in pieces of `spare` bytes.
 void cl_limit_heaps(int count, int spare);
+// Returns malloc's free pages to the system, including those between used blocks.
+void cl_trim_heaps(void);
+
+// Sends a key over a Unix socket, with a copy of `descriptor` unless that is -1. Waits for a second at most.
+int cl_send_descriptor(int socket, int key, int descriptor);
+// Receives such a message. Returns 0 when the sender is gone.
+int cl_receive_descriptor(int socket, int *key, int *descriptor);
 int cl_current_processor(void);
 // Keeps the calling thread on a processor, if it is one that the thread may use; the other sets it free again.
 void cl_run_on(int processor);

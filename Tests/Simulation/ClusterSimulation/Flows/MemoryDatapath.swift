@@ -37,9 +37,6 @@ final class MemoryDatapath: DatapathThread {
         defer { if removing { remove(id) } }
         return entries.first { $0.flow.id == id }?.statistics
     }
-    func forEachFlow(_ body: (FlowID, FlowStatistics) -> Void) {
-        for entry in entries { body(entry.flow.id, entry.statistics) }
-    }
 
     // MARK: - Packets
 
