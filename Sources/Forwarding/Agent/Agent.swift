@@ -236,9 +236,9 @@ package final class Agent: Sendable {
     /// The topology must have no ``Topology/problems()``. Returns when all packet threads use it and have updated their flows in the
     /// datapath.
     ///
-    /// - Parameter beforePorts: called when the topology is compiled, before any port is opened.
+    /// - Parameter beforeForwarding: called before tunnels are opened and the topology takes effect.
     @available(*, noasync)
-    package func apply(_ topology: Topology, beforePorts: () -> Void = {}) {
+    package func apply(_ topology: Topology, beforeForwarding: () -> Void = {}) {
         var endings: Set<Ending> = []
         var addresses: Set<RouterAddress> = []
         var announcements: [PortPath: [[UInt8]]] = [:]
@@ -255,18 +255,23 @@ package final class Agent: Sendable {
             tags.formUnion(followUplinks(&control))
             let hasOtherHosts = !control.hasInherited || !difference.hosts.isEmpty
             let hasOtherVitals = hasOtherHosts && surveyHost(&control)
-            if !control.hasInherited { inheritBoundary(&control) }
-            beforePorts()
+            if !control.hasInherited {
+                inheritBoundary(&control)
+                // Opening many ports takes seconds, during which the last run's stand-in still forwards.
+                tags.formUnion(reconcileBindings(&control, allBindings(control), lost: []).map(Tag.port))
+            }
+            beforeForwarding()
             if hasOtherHosts || !difference.zones.isEmpty { limitTunnelSources(&control) }
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             let bindings =
-                control.hasInherited && !hasOtherVitals ? self.bindings(in: difference, control) : allBindings(control)
+                !control.hasInherited
+                ? [] : hasOtherVitals ? allBindings(control) : self.bindings(in: difference, control)
             let (unbound, coming) = releaseBindings(&control, bindings, lost: [])
             tags.formUnion(unbound.map(Tag.port))
             applySettings(control.topology, difference)
             // Opening an interface takes about 10 ms. Publish the topology first: it removes flows that send the new ports' packets
             // elsewhere, and packets that arrive for these ports are held meanwhile.
-            if !coming.isEmpty, control.hasInherited {
+            if !coming.isEmpty {
                 _ = publish(&control, changed: tags)
                 tags.removeAll()
             }

@@ -92,7 +92,7 @@ final class NodeContext: Sendable {
     }
 
     /// Ends what has forwarded since the last run, unless it is the kernel datapath that this run goes on with. Machines are cut off
-    /// from now until the ports are open, so call this as late as possible.
+    /// from now until the first topology takes effect, so call this as late as possible.
     func takeOverPorts() {
         let keys = standIn?.release() ?? []
         guard let userspace = datapath as? UserspaceDatapath else { return }

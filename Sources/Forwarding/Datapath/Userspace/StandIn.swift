@@ -8,7 +8,7 @@ import Log
 /// copy of the stopping node (fork(2)), with nothing but the ports' sockets and the packet threads. Packets without a flow are
 /// dropped.
 ///
-/// The next node connects to the stand-in when it starts, and closes the connection when it is ready to open the ports itself.
+/// The next node connects to the stand-in when it starts, and closes the connection when it is ready to forward.
 ///
 /// Keys of tunnels go from node to stand-in to node. Each gets them after the one before has ended its packet threads, so no
 /// sequence number is used or accepted twice.

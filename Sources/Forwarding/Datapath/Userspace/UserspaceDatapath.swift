@@ -39,7 +39,8 @@ package final class UserspaceDatapath: Datapath {
     private let closing: SerialThread
 
     let joinsSegments: Bool
-    private let standIn: StandIn?
+    let standIn: StandIn?
+    let holder = Mutex<SocketHolder?>(nil)
 
     /// Makes an engine with this many packet threads, at least one.
     ///
@@ -183,6 +184,7 @@ package final class UserspaceDatapath: Datapath {
                 throw result
             }
         }
+        if let added = state.withLock({ $0.ports[number] }) { updateHolder(added, isHeld: true) }
         return number
     }
 
@@ -191,6 +193,7 @@ package final class UserspaceDatapath: Datapath {
         for worker in workers {
             perform(on: worker) { $0.removePort(port) }
         }
+        updateHolder(removed, isHeld: false)
         giveBack(removed.specification)
         // Closing a packet socket takes a grace period of the kernel's RCU, so another thread does it. A tunnel's socket is closed
         // at once, because its address may be needed again.

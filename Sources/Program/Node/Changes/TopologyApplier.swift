@@ -49,7 +49,7 @@ final class TopologyApplier: NodeService {
         replica.observe { [self] in if $0.topology { lastChange.store(monotonicNanoseconds(), ordering: .relaxed) } }
         followFormat()
         let topology = identityFile.topology(of: replica.state)
-        agent.apply(topology.withOutside(on: agent.host), beforePorts: takeOverPorts)
+        agent.apply(topology.withOutside(on: agent.host), beforeForwarding: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
 
