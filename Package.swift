@@ -104,10 +104,12 @@ let forwardingLayer: [Target] = [
     target("Forwarding/Fabric", ["Topology", "Wire", hashTrees], inlined),
     target("Forwarding/FlowTables", ["Topology", "Wire"], inlined),
     target(
-        "Forwarding/Datapath", ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Log", "Netlink", "Wire"]),
+        "Forwarding/Datapath",
+        ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Log", "Netlink", "Wire", deques]),
     target("Forwarding/Simulation", ["Fabric", "FlowTables", "Topology", "Wire", hashTrees]),
     target(
-        "Forwarding/FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire"]),
+        "Forwarding/FlowState",
+        ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire", deques]),
     target("Forwarding/Reachability", ["Fabric", "FlowTables", "Simulation", "Topology", "Wire"]),
     target("Forwarding/HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"], small),
     target(

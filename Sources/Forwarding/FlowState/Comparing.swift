@@ -8,7 +8,8 @@ import Wire
 /// The first node sends checksums of its buckets. The second answers in parts with its rows of the buckets that differ. The
 /// first merges them and offers its own rows of those buckets.
 ///
-/// Buckets that just changed are left out, because their rows may still be in transit. A full comparison includes them.
+/// Buckets that just changed are left out, because their rows may still be in transit. So are rows near their end,
+/// which hosts remove at different times. A full comparison includes both.
 extension StateTable {
     /// Encodes the checksums of this host's tables.
     ///
@@ -23,8 +24,8 @@ extension StateTable {
             for bucket in digest.sums.indices {
                 if !isFull, now < digest.changed[bucket] &+ StateLimits.settledNanoseconds {
                     entries.append((UInt16(bucket), nil))
-                } else if digest.sums[bucket] != 0 {
-                    entries.append((UInt16(bucket), digest.sums[bucket]))
+                } else if digest.sum(of: bucket, isFull: isFull) != 0 {
+                    entries.append((UInt16(bucket), digest.sum(of: bucket, isFull: isFull)))
                 }
             }
             out.list(entries) { out, entry in
@@ -57,7 +58,7 @@ extension StateTable {
             let digest = table(kind).digest
             var buckets = [Bool](repeating: false, count: TableDigest.buckets)
             for bucket in buckets.indices {
-                guard let their = theirs[bucket], their != digest.sums[bucket],
+                guard let their = theirs[bucket], their != digest.sum(of: bucket, isFull: isFull),
                     isFull || now >= digest.changed[bucket] &+ StateLimits.settledNanoseconds
                 else { continue }
                 buckets[bucket] = true

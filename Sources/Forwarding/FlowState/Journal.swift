@@ -8,13 +8,13 @@ import Wire
 ///
 /// Rows are appended to the current bucket, a database table, with the time of writing. The oldest bucket is dropped as a
 /// whole. Rows of it that are still valid and weren't written since are copied to the current bucket first. So the file holds
-/// little more than the live rows. The view `rows` shows them in readable form; open the file read-only.
+/// a small multiple of the live rows. The view `rows` shows them in readable form; open the file read-only.
 ///
 /// Not thread-safe: belongs to one thread.
 final class Journal {
     /// Rows after which a new bucket is started.
     static let bucketRows = 500_000
-    /// Time after which a new bucket is started.
+    /// Minimum age of a bucket with fewer rows.
     static let bucketNanoseconds: UInt64 = 60_000_000_000
     /// Tolerance for rows that seem to come from the future, milliseconds. Wall clocks of two boots may differ by it.
     static let clockSlack: Int64 = 2000
@@ -48,7 +48,10 @@ final class Journal {
         (began, started) = (now, now)
         // No sync to disk is needed: rows lost in a power cut come from other nodes.
         if !isReadOnly {
-            try database.run("PRAGMA synchronous=OFF; PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=4000;")
+            try database.run("PRAGMA synchronous=OFF; PRAGMA journal_mode=WAL")
+            // A short WAL is overwritten in the page cache many times before the kernel writes it back. Debian's SQLite would
+            // also fill each dropped bucket with zeros.
+            try database.run("PRAGMA wal_autocheckpoint=8; PRAGMA journal_size_limit=1048576; PRAGMA secure_delete=OFF")
         }
         let version = try database.userVersion()
         if version == 0 {
@@ -175,11 +178,17 @@ final class Journal {
     /// Starts a new bucket if the current one is full or old enough, and drops the oldest.
     ///
     /// - Parameter renew: takes an old row and a time, and appends the current version unless it was written after that time.
-    func turn(now: UInt64, uptime: Int64, _ renew: ([UInt8], UInt64, inout ByteWriter) -> Void) throws(SQLiteError) {
+    func turn(
+        now: UInt64, uptime: Int64, liveRows: @autoclosure () -> Int = 0,
+        _ renew: ([UInt8], UInt64, inout ByteWriter) -> Void
+    ) throws(SQLiteError) {
         guard rowsInBucket >= Journal.bucketRows || rowsInBucket > 0 && now >= began &+ Journal.bucketNanoseconds else {
             return
         }
+        // Each rotation copies long-lived rows again, so it waits until enough new rows have been written to pay for that.
+        guard rowsInBucket >= liveRows() / 2 || buckets.count > Journal.buckets + 1 else { return }
         try next(now)
+        defer { rowsInBucket = 0 }
         while buckets.count > Journal.buckets + 1, let oldest = buckets.first {
             // Buckets of earlier runs: keep rows that this run hasn't written again.
             let until = oldest.until == 0 ? started : oldest.until

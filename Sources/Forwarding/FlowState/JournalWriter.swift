@@ -7,41 +7,6 @@ import SQLite
 import Synchronization
 import Wire
 
-/// Rows from other hosts that wait to be written to the journal.
-final class JournalInbox: Sendable {
-    /// Maximum number of waiting bytes. Further rows are dropped; a restarted node gets them from other nodes.
-    static let most = 64 << 20
-
-    private struct Waiting {
-        var bytes: [UInt8] = []
-        var ends: [Int] = []
-        var dropped: UInt64 = 0
-    }
-    private let waiting = Mutex(Waiting())
-
-    func add(_ bytes: [UInt8], _ ends: [Int]) {
-        waiting.withLock { waiting in
-            guard waiting.bytes.count + bytes.count <= JournalInbox.most else {
-                waiting.dropped &+= UInt64(ends.count)
-                return
-            }
-            let start = waiting.bytes.count
-            waiting.bytes += bytes.prefix(ends.last ?? 0)
-            for end in ends { waiting.ends.append(start + end) }
-        }
-    }
-
-    func take() -> (bytes: [UInt8], ends: [Int]) {
-        waiting.withLock { waiting in
-            defer { (waiting.bytes, waiting.ends) = ([], []) }
-            return (waiting.bytes, waiting.ends)
-        }
-    }
-
-    var isEmpty: Bool { waiting.withLock { $0.ends.isEmpty } }
-    var dropped: UInt64 { waiting.withLock { $0.dropped } }
-}
-
 /// State and counters of the journal.
 package struct JournalStatus: Sendable, Equatable {
     /// Rows restored at start.
@@ -208,8 +173,10 @@ package final class JournalWriter: Sendable {
             do throws(SQLiteError) {
                 try write(journal, &cursor, &batch)
                 let now = monotonicNanoseconds()
-                try journal.turn(now: now, uptime: JournalWriter.uptime()) { row, until, out in
-                    table.renew(row, before: until, now: now, into: &out)
+                try journal.turn(now: now, uptime: JournalWriter.uptime(), liveRows: max(table.sharedRows, 1000)) {
+                    row, until, out in
+                    // Repeated rows advance the time of a notification a little, and are not journaled.
+                    table.renew(row, before: until + 10 * StateLimits.sameUseNanoseconds, now: now, into: &out)
                 }
                 isWaiting = false
             } catch {
@@ -230,7 +197,7 @@ package final class JournalWriter: Sendable {
 
     private func fail(_ error: SQLiteError) {
         table.setJournal(nil)
-        _ = inbox.take()
+        _ = inbox.take(from: table, now: monotonicNanoseconds(), all: true)
         guard state.withLock({ exchange(&$0.problem, with: error.summary) }) == nil else { return }
         log.warning("\(error.summary): the journal is off until it can be written again")
         onProblem(error.summary)
@@ -286,7 +253,8 @@ package final class JournalWriter: Sendable {
     private func write(_ journal: Journal, _ cursor: inout UInt64, _ batch: inout Batch) throws(SQLiteError) {
         if !batch.ends.isEmpty || !batch.ended.isEmpty { try write(journal, &batch) }
         batch.ended = table.ended.takeUnwritten()
-        (batch.bytes, batch.ends) = inbox.take()
+        (batch.bytes, batch.ends) = inbox.take(
+            from: table, now: monotonicNanoseconds(), all: isStopping.load(ordering: .acquiring))
         let head = table.head
         // Rows of this host come from its replication log.
         while cursor <= head {
@@ -307,6 +275,8 @@ package final class JournalWriter: Sendable {
 }
 
 extension StateTable {
+    var sharedRows: Int { RowKind.allCases.flatMap { origins($0).values }.reduce(0) { $0 + $1.count } }
+
     /// Number of the log's last entry.
     var head: UInt64 { replicationLog.replicator.withLock { $0.head } }
 
@@ -334,9 +304,8 @@ extension StateTable {
     @discardableResult
     func restore(_ row: [UInt8], age: UInt64, now: UInt64) -> Bool {
         var news: Set<Tag> = []
-        var ends: [Int] = []
         let (nanoseconds, overflows) = age.multipliedReportingOverflow(by: 1_000_000)
-        return (try? read(row, older: overflows ? .max : nanoseconds, now: now, &news, &ends)) != nil
+        return (try? read(row, older: overflows ? .max : nanoseconds, now: now, &news)) != nil
     }
 
     /// Appends the current version of an old row, unless the row was replicated or received after `before`.

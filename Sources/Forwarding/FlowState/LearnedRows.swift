@@ -197,6 +197,12 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
             if places.isEmpty { return nil }
             var tags: [Tag] = []
             for place in places where state.entries[place].isTaken {
+                if state.entries[place].isCounted,
+                    state.entries[place].replicatedUse &+ state.entries[place].lifetime <= now
+                {
+                    toggle(&state, Int32(place), isAdded: false, now)
+                    state.digest.awaitExpiry(key: state.entries[place].key.digestKey, now)
+                }
                 if state.entries[place].expires <= now {
                     tags.append(state.entries[place].key.tag)
                     remove(&state, Int32(place), now)
@@ -205,8 +211,6 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                 {
                     state.entries[place].isOver = true
                     tags.append(state.entries[place].key.tag)
-                } else if state.entries[place].replicatedUse &+ state.entries[place].lifetime <= now {
-                    toggle(&state, Int32(place), isAdded: false, now)
                 }
             }
             return Key.decidesFlows ? tags : []
@@ -273,14 +277,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     func merge(
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
-    ) throws(MalformedBytes) {
+    ) throws(MalformedBytes) -> RowEffect {
         let (key, value, stamp, age) = try read(&reader, form, older: older)
         if let ended, let (address, zone) = key.machine,
             ended.refuses(address, address, in: zone, stamp: stamp, age: age, now: now)
         {
-            return
+            return .none
         }
         let used = now > age ? now - age : 0
+        var effect = RowEffect.none
         let isNews = state.withLock { state in
             state.stamps.follow(stamp.milliseconds, now: now)
             let entry = Entry(
@@ -296,6 +301,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                 {
                     guard known.value == value else { return false }
                     guard used > known.replicatedUse else { return false }
+                    effect = .changed
                     state.entries[Int(place)].replicatedUse = used
                     state.entries[Int(place)].lastNotified = now
                     if used &+ known.lifetime > now { toggle(&state, place, isAdded: true, now) }
@@ -305,11 +311,13 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                     state.entries[Int(place)].isConfirming = false
                     return false
                 }
+                effect = .changed
                 return put(&state, entry, now) != nil && known.value != value
             }
             return put(&state, entry, now) != nil
         }
         if isNews { news.insert(key.tag) }
+        return isNews ? .changed : effect
     }
 
     func renew(

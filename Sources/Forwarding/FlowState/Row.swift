@@ -57,6 +57,20 @@ package enum LearnOutcome: Sendable, Equatable {
     case conflict
 }
 
+/// What a received row did to its table, which decides whether it is journaled.
+enum RowEffect {
+    case none
+    case changed
+    /// A connection or translation was added or changed.
+    case connection(ConnectionID, isNew: Bool)
+}
+
+/// Identifies a connection or a translation.
+struct ConnectionID: Hashable {
+    var kind: RowKind
+    var key: ConnectionKey
+}
+
 /// A table of rows that hosts replicate to each other. A row keeps its place for life. Each row that this host replicated also
 /// keeps the number of its latest log entry.
 protocol RowTable: AnyObject, Sendable {
@@ -72,7 +86,7 @@ protocol RowTable: AnyObject, Sendable {
     ///
     /// - Parameter older: nanoseconds to add to the age in the row.
     func merge(_ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>)
-        throws(MalformedBytes)
+        throws(MalformedBytes) -> RowEffect
     /// Reads a key, whose first byte `form` is already read, and appends its row if there is one.
     func find(_ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter) throws(MalformedBytes)
     /// Reads an old row and appends its current version. Appends nothing if the row was replicated or received after `before`:

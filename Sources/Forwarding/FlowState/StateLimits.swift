@@ -71,6 +71,8 @@ package enum StateLimits {
     /// Rows with less time left are left out when tables are compared. Otherwise hosts where they just expired would get them
     /// back.
     package static let comparedNanoseconds: UInt64 = 2_000_000_000
+    /// Times of last use that differ by less are the same: rows carry rounded ages, and take time to arrive.
+    static let sameUseNanoseconds: UInt64 = 200_000_000
     /// Unknown connections whose requesters are remembered.
     static let askedEntries = 8192
     /// Minimum time for which a requester is remembered; the maximum is twice that. It must exceed the requester's pause

@@ -11,30 +11,33 @@ extension StateTable {
     ///
     /// - Throws: when a row can't be read. The rows before it are merged.
     package func merge(_ bytes: [UInt8], now: UInt64, _ news: inout Set<Tag>) throws(MalformedBytes) {
-        var ends: [Int] = []
-        try read(bytes, now: now, &news, &ends)
+        let journal = journal.withLock { $0 }
+        try read(bytes, now: now, &news) { journal?.add(bytes[$0], $1, now: now) }
         // Another host has just learned these neighbors: they may answer this host, too.
         unreachable.withLock { unreachable in
             if unreachable.isEmpty { return }
             for tag in news { unreachable[tag] = nil }
         }
-        if let journal = journal.withLock({ $0 }) {
-            journal.add(bytes, ends)
-            replicationLog.journalBell.ring()
-        }
+        replicationLog.journalBell.ring()
     }
 
-    /// Merges rows. Adds the end of each to `ends`.
+    /// Merges rows without journaling them.
     ///
     /// - Parameter older: nanoseconds to add to the age in the rows.
-    package func read(
-        _ bytes: [UInt8], older: UInt64 = 0, now: UInt64, _ news: inout Set<Tag>, _ ends: inout [Int]
+    package func read(_ bytes: [UInt8], older: UInt64 = 0, now: UInt64, _ news: inout Set<Tag>) throws(MalformedBytes) {
+        try read(bytes, older: older, now: now, &news) { _, _ in }
+    }
+
+    private func read(
+        _ bytes: [UInt8], older: UInt64 = 0, now: UInt64, _ news: inout Set<Tag>,
+        merged: (Range<Int>, RowEffect) -> Void
     ) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
+            let start = bytes.count - reader.left
             let (kind, form) = try reader.head()
-            try table(kind).merge(&reader, form, older: older, now: now, &news)
-            ends.append(bytes.count - reader.left)
+            let effect = try table(kind).merge(&reader, form, older: older, now: now, &news)
+            merged(start..<bytes.count - reader.left, effect)
         }
     }
 

@@ -3,7 +3,7 @@ import FlowTables
 import Wire
 
 /// The beginning of a connection's row. Hosts also request connections by it.
-struct ConnectionKey {
+struct ConnectionKey: Hashable {
     var tuple: ConnectionTuple
     var zone: Tag
 
@@ -96,14 +96,27 @@ extension TrackedRows {
 
     func merge(
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
-    ) throws(MalformedBytes) {
+    ) throws(MalformedBytes) -> RowEffect {
         let row = try read(&reader, form, older: older)
         let (client, server) = (row.key.tuple.source, row.reply.source)
         func isEnded(in zone: Tag) -> Bool {
             ended.refuses(client, server, in: zone, stamp: row.stamp, age: row.age, now: now)
         }
-        if isEnded(in: row.key.zone) || isEnded(in: Ending(row.key.tuple, in: row.key.zone).zone) { return }
+        if isEnded(in: row.key.zone) || isEnded(in: Ending(row.key.tuple, in: row.key.zone).zone) { return .none }
+        let known = record(row.key)
         news.formUnion(merge(row, now: now))
+        if let known, known.stamp == row.stamp, known.life.milestones == row.milestones,
+            now - min(now, row.age) <= known.life.replicatedUse + StateLimits.sameUseNanoseconds
+        {
+            return .none
+        }
+        return .connection(ConnectionID(kind: Self.kind, key: row.key), isNew: known == nil)
+    }
+
+    /// Appends a connection's row, unless the connection is over and this host saw none of its packets.
+    func writeIfNeeded(_ key: ConnectionKey, now: UInt64, into out: inout ByteWriter) {
+        guard let record = record(key), !record.isReserved, !record.life.isFinished || record.entry != 0 else { return }
+        write(record, now, into: &out)
     }
 
     func renew(

@@ -10,7 +10,13 @@ package struct TableDigest: Sendable {
     package static let buckets = 1024
 
     package private(set) var sums = [UInt64](repeating: 0, count: buckets)
-    /// Time of each bucket's last change.
+    /// The part of ``sums`` for rows that may have expired on other hosts already. Routine comparisons leave them out.
+    package private(set) var fading = [UInt64](repeating: 0, count: buckets)
+    /// The latest time seen. Flows report their use with the time of their last packet, which may be seconds ago.
+    private var clock: UInt64 = 0
+    /// Each host looks for expired rows once a second, so another host may notice the same expiry this much later.
+    private static let expirySkewNanoseconds: UInt64 = 1_200_000_000
+    /// Time of each bucket's last change, or the time until which other hosts will have made it too.
     package private(set) var changed = [UInt64](repeating: 0, count: buckets)
     /// Number of rows and their sum, by the number of the host where they began.
     package private(set) var origins: [UInt16: (count: Int, sum: UInt64)] = [:]
@@ -32,11 +38,25 @@ package struct TableDigest: Sendable {
         toggle(key, value, origin, -1, now)
     }
 
-    private mutating func toggle(_ key: UInt64, _ value: UInt64, _ origin: UInt16, _ count: Int, _ now: UInt64) {
-        let sum = mix(key, value ^ 0x6c62_272e_07bb_0142)
+    /// Keeps a bucket out of routine comparisons until the other hosts have noticed a row's expiry too.
+    package mutating func awaitExpiry(key: UInt64, _ now: UInt64) {
+        changed[Self.bucket(key)] = now + Self.expirySkewNanoseconds
+    }
+
+    mutating func advance(to now: UInt64) { clock = max(clock, now) }
+
+    package func sum(of bucket: Int, isFull: Bool) -> UInt64 { isFull ? sums[bucket] : sums[bucket] ^ fading[bucket] }
+
+    private static func sum(_ key: UInt64, _ value: UInt64) -> UInt64 { mix(key, value ^ 0x6c62_272e_07bb_0142) }
+
+    private mutating func toggle(
+        _ key: UInt64, _ value: UInt64, _ origin: UInt16, _ count: Int, _ now: UInt64, isFading: Bool = false
+    ) {
+        let sum = Self.sum(key, value)
         let bucket = TableDigest.bucket(key)
         sums[bucket] ^= sum
-        changed[bucket] = now
+        advance(to: now)
+        if isFading { fading[bucket] ^= sum } else { changed[bucket] = max(changed[bucket], clock) }
         let known = origins[origin] ?? (0, 0)
         origins[origin] = known.count + count == 0 ? nil : (known.count + count, known.sum ^ sum)
     }
@@ -50,11 +70,22 @@ extension ConnectionRecord {
 
 /// Only connections that all hosts share are summed.
 extension TableDigest {
+    mutating func toggleFading(_ record: inout some ConnectionRecord, _ now: UInt64) {
+        record.life.isFading.toggle()
+        guard record.life.isShared else { return }
+        fading[Self.bucket(record.digestKey)] ^= Self.sum(record.digestKey, record.digestValue)
+        awaitExpiry(key: record.digestKey, now)
+    }
+
     mutating func add(_ record: some ConnectionRecord, _ now: UInt64) {
-        if record.life.isShared { toggle(record.digestKey, record.digestValue, record.stamp.origin, 1, now) }
+        if record.life.isShared {
+            toggle(record.digestKey, record.digestValue, record.stamp.origin, 1, now, isFading: record.life.isFading)
+        }
     }
 
     mutating func remove(_ record: some ConnectionRecord, _ now: UInt64) {
-        if record.life.isShared { toggle(record.digestKey, record.digestValue, record.stamp.origin, -1, now) }
+        if record.life.isShared {
+            toggle(record.digestKey, record.digestValue, record.stamp.origin, -1, now, isFading: record.life.isFading)
+        }
     }
 }

@@ -44,7 +44,8 @@ import Wire
             var news: Set<Wire.Tag> = []
             var ends: [Int] = []
             do {
-                try table.read(row, now: now, &news, &ends)
+                try table.read(row, now: now, &news)
+                table.measure(row, &ends)
                 #expect(ends == [row.count])
             } catch { Issue.record("\(error)") }
         }

@@ -80,16 +80,20 @@ public struct ConnectionLife: Sendable {
     package var isAnswered = false
     /// Whether another host reported the last packet. Reports are rare, so this host holds the connection a quarter longer.
     package var isReportedByOtherHost = false
+    /// Whether it is in ``TableDigest/fading``.
+    var isFading = false
     /// Time of the last packet, nanoseconds of the caller's clock.
     package var used: UInt64
     package var created: UInt64
     /// Time of the last notification to other hosts; 0: the next packet triggers one.
     package var lastNotified: UInt64
+    /// The last use that was sent or received. Unlike ``used``, it is nearly the same on all hosts.
+    package var replicatedUse: UInt64
 
     init(_ ipProtocol: UInt8, _ flags: UInt8, _ now: UInt64) {
         self.ipProtocol = ipProtocol
         self.flags = (flags, 0)
-        (used, created, lastNotified) = (now, now, now)
+        (used, created, lastNotified, replicatedUse) = (now, now, now, now)
     }
 
     /// Whether only the receiver may send: no datagram of the sender was let through, and none came back.
@@ -111,6 +115,9 @@ public struct ConnectionLife: Sendable {
 
     /// TCP: whether both sides sent a FIN.
     fileprivate var isClosedByBoth: Bool { flags.forward & flags.back & ConnectionFlags.fin != 0 }
+
+    /// TCP: whether it was reset, or closed by both sides.
+    package var isFinished: Bool { phase == .closed || isClosedByBoth }
 
     /// Whether a packet begins another connection: a SYN of either side, on ports whose connection has ended (RFC 9293 section
     /// 3.6.1).
@@ -162,7 +169,7 @@ public struct ConnectionLife: Sendable {
         flags = (Self.forwardFlags(milestones), milestones >> 1 & ConnectionFlags.ends)
         isAnswered = milestones & 0x10 != 0
         isReportedByOtherHost = true
-        (self.used, created, lastNotified) = (used, used, used)
+        (self.used, created, lastNotified, replicatedUse) = (used, used, used, used)
     }
 
     /// Merges another host's state of the same connection.
@@ -174,6 +181,7 @@ public struct ConnectionLife: Sendable {
         if !isBlocked { flags.forward &= ~ConnectionFlags.blocked }
         flags.back |= milestones >> 1 & ConnectionFlags.ends
         if milestones & 0x10 != 0 { isAnswered = true }
+        replicatedUse = max(replicatedUse, used)
         if used > self.used {
             (self.used, isReportedByOtherHost) = (used, true)
             lastNotified = max(lastNotified, used)
@@ -235,6 +243,9 @@ extension ConnectionLifetimes {
 
     /// Expiry time on the host that keeps the connection alive. Other hosts hold it a quarter longer.
     func end(of life: ConnectionLife) -> UInt64 { life.used &+ lifetime(of: life) }
+
+    /// The earliest time at which the connection may expire on any host.
+    func firstExpiry(of life: ConnectionLife) -> UInt64 { life.replicatedUse &+ lifetime(of: life) }
 
     /// Time until which the port of a translated connection is kept from others, twice the lifetime. Another host may have been
     /// notified a quarter of the lifetime late, and holds the connection a quarter longer. The rest is for hosts that are cut off.

@@ -134,9 +134,16 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     /// Places of the expired connections among the next `count`. Each call continues where the last one ended.
     mutating func expired(now: UInt64, looking count: Int) -> [Int32] {
         var places: [Int32] = []
+        digest.advance(to: now)
         for _ in 0..<min(count, Int(slab.end)) {
             if cursor >= slab.end { cursor = 0 }
-            if slab[cursor].pointee.isTaken, now >= expiry(slab[cursor].pointee) { places.append(cursor) }
+            let slot = slab[cursor]
+            if slot.pointee.isTaken {
+                let (life, lifetimes) = (slot.pointee.life, lifetimes(in: slot.pointee.zone))
+                let isFading = now >= lifetimes.firstExpiry(of: life)
+                if isFading != life.isFading, !slot.pointee.isReserved { digest.toggleFading(&slot.pointee, now) }
+                if isFading, now >= lifetimes.expiry(of: life) { places.append(cursor) }
+            }
             cursor += 1
         }
         return places
@@ -156,6 +163,7 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     @inline(__always)
     package mutating func announceLast(_ append: (_ place: Int32, _ isShared: Bool) -> UInt64) {
         let slot = slab[last]
+        slot.pointee.life.replicatedUse = slot.pointee.life.used
         slot.pointee.entry = append(last, slot.pointee.life.isShared)
     }
 

@@ -354,9 +354,8 @@ package final class FlowWorld {
         one.datapath.now = now
         if let journal = one.journal, !bugs.contains(.beginsEmpty) {
             var news: Set<Wire.Tag> = []
-            var ends: [Int] = []
             let older = bugs.contains(.journalKeepsAge) ? 0 : now - journal.at
-            try? node.table.read(journal.rows, older: older, now: now, &news, &ends)
+            try? node.table.read(journal.rows, older: older, now: now, &news)
             if let young = younger(one) { fail(young) }
         }
         // What its last life had rests, and it asks for others.
