@@ -28,7 +28,10 @@ extension Agent {
             var changed: Set<Tag> = []
             // Remove all lost ports before adding any, because port numbers may be reused.
             if release(&control, damage) { changed.formUnion(control.topology.hosts.keys.map(Tag.host)) }
-            changed.formUnion(reconcileBindings(&control, allBindings(control), lost: damage.lostPorts).map(Tag.port))
+            // A bound port whose interface was removed or renamed is among the lost ones.
+            let lost = damage.lostPorts.isEmpty ? [:] : control.numbers.filter { damage.lostPorts.contains($0.value) }
+            let concerned = hasOtherVitals ? allBindings(control) : Set(control.problems.keys).union(lost.keys)
+            changed.formUnion(reconcileBindings(&control, concerned, lost: damage.lostPorts).map(Tag.port))
             // The address of a tunnel may have come with an interface.
             if !damage.needsNoSetup || control.tunnelProblem != nil, reconcileTunnels(&control) {
                 changed.formUnion(control.topology.hosts.keys.map(Tag.host))

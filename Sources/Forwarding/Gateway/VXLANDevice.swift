@@ -37,7 +37,7 @@ package struct VXLANDevices {
         var problems: [String: String] = [:]
         do {
             let route = try RouteNetlink()
-            let links = try route.links().filter { $0.name.hasPrefix(Self.prefix) && !others.contains($0.name) }
+            let links = try LinkCache.links().filter { $0.name.hasPrefix(Self.prefix) && !others.contains($0.name) }
             let present = Set(links.map(\.name))
             // Adopt interfaces of an earlier run whose alias matches the plan, so that the kernel keeps forwarding.
             for link in links where made[link.name] == nil && wanted[link.name]?.text == link.alias {

@@ -8,6 +8,7 @@ import Founding
 import Gateway
 import Linux
 import Log
+import Netlink
 import Simulation
 import Store
 import TLS
@@ -40,6 +41,7 @@ final class NodeContext: Sendable {
     /// Opens the files and the datapath.
     init(_ configuration: NodeConfiguration) throws {
         self.configuration = configuration
+        try LinkCache.enable()
         hostThread = try SerialThread("sel-host")
         identity = try configuration.directory.identity()
         identityFile = try IdentityFile(identity, in: configuration.directory)

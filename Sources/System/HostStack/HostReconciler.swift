@@ -26,6 +26,11 @@ package struct HostReconciler: Sendable {
     private var installed: HostNetwork?
     /// The pairs as they were after the last round.
     private var settled: [String: HostNetwork.Pair] = [:]
+    /// The host as the last round found it.
+    private var lastState = HostState()
+    private var rounds = 0
+    /// Unchanged pairs whose routes and sysctls are verified in one round. They take turns.
+    private static let pairsPerRound = 8
     /// The translations that the host's tracked connections agree with; `nil`: unknown.
     private var tracked: [PortForward]?
     private var firewalls: [Firewall] = []
@@ -94,9 +99,10 @@ package struct HostReconciler: Sendable {
     private func removePairs(except kept: [HostNetwork.Pair], _ state: HostState, _ route: RouteNetlink) throws -> Bool
     {
         let present = state.links.map(\.name).filter { name in prefixes.contains(where: name.hasPrefix) }
+        let kept = Dictionary(kept.lazy.map { ($0.bound, $0.name) }) { first, _ in first }
         for bound in present {
             let name = state.peer(of: bound)?.name
-            if kept.contains(where: { $0.bound == bound && $0.name == name }) { continue }
+            if name != nil, kept[bound] == name { continue }
             if let way = name.flatMap(WayNumber.init(interface:)) { try route.stopSteering(mark: way.mark) }
             try route.remove(bound)
         }
@@ -176,15 +182,25 @@ package struct HostReconciler: Sendable {
     ) {
         let before = exchange(&settled, with: [:])
         var mended: [String] = []
-        for wanted in pairs {
+        let last = exchange(&lastState, with: state)
+        let current = Dictionary((installed?.pairs ?? []).map { ($0.bound, $0) }) { first, _ in first }
+        let turns = (pairs.count - 1) / Self.pairsPerRound + 1
+        rounds += 1
+        // Whatever damaged one pair may have damaged all, so the next round verifies all.
+        defer { if !mended.isEmpty { lastState = HostState() } }
+        for (place, wanted) in pairs.enumerated() {
             do {
-                guard let pair = installed?.pairs.first(where: { $0.bound == wanted.bound && $0.name == wanted.name })
+                guard let pair = current[wanted.bound], pair.name == wanted.name
                 else {
                     if isDamaged, state.link(wanted.name)?.has(.up) == true { try route.setDown(wanted.name) }
                     continue
                 }
                 let isKnown = before[pair.bound] == pair
-                let wasWrong = try PairWriter(pair: pair, state: state, route: route).write(isKnown: isKnown)
+                let isUntouched =
+                    isKnown && state.addresses[pair.name] == last.addresses[pair.name]
+                    && [pair.bound, pair.name].allSatisfy { state.link($0) == last.link($0) }
+                let isDue = !isUntouched || place % turns == rounds % turns
+                let wasWrong = try isDue && PairWriter(pair: pair, state: state, route: route).write(isKnown: isKnown)
                 if wasWrong, isKnown { mended.append(pair.name) }
                 settled[pair.bound] = pair
             } catch { outcome.failures[wanted.bound] = "\(error)" }

@@ -4,7 +4,15 @@ import Wire
 
 /// The host's own network as it is.
 package struct HostState: Sendable, Equatable {
-    package var links: [RouteNetlink.Link] = []
+    package var links: [RouteNetlink.Link] = [] {
+        didSet {
+
+            placeOfName = Dictionary(zip(links.lazy.map(\.name), 0...)) { first, _ in first }
+            placeOfIndex = Dictionary(zip(links.lazy.map(\.index), 0...)) { first, _ in first }
+        }
+    }
+    private var placeOfName: [String: Int] = [:]
+    private var placeOfIndex: [Int32: Int] = [:]
     /// Addresses by the name of their link.
     package var addresses: [String: [InterfaceAddress]] = [:]
     /// Names of the links with a default route.
@@ -21,18 +29,20 @@ package struct HostState: Sendable, Equatable {
     package init() {}
 
     /// Reads links and addresses only.
-    package init(_ route: RouteNetlink) throws {
-        links = try route.links()
+    package init(_ route: RouteNetlink) throws { try read(route) }
+
+    private mutating func read(_ route: RouteNetlink) throws {
+        links = try LinkCache.links()
         for address in try route.addresses(of: links) {
             addresses[address.link, default: []].append(InterfaceAddress(address.own, length: address.network.length))
         }
     }
 
-    package func link(_ name: String) -> RouteNetlink.Link? { links.first { $0.name == name } }
+    package func link(_ name: String) -> RouteNetlink.Link? { placeOfName[name].map { links[$0] } }
 
     /// The other end of a veth pair.
     package func peer(of name: String) -> RouteNetlink.Link? {
-        link(name).flatMap { end in links.first { $0.index == end.lower } }
+        link(name).flatMap { placeOfIndex[$0.lower] }.map { links[$0] }
     }
 }
 

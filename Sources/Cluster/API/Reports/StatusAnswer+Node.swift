@@ -23,7 +23,7 @@ extension StatusAnswer {
             host: agent.host, revision: node.revision, staleSeconds: replica?.leaderlessSeconds,
             datapath: agent.datapath.kind.rawValue, processID: getpid(), uptimeSeconds: node.uptimeSeconds, ports: [],
             problems: [])
-        let down = Set(((try? RouteNetlink().links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
+        let down = Set(((try? LinkCache.links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
         let topology = agent.topology
         ports = agent.bindings().map {
             Binding(

@@ -57,7 +57,7 @@ package struct HostBoundary: Sendable {
     ///   - peers: addresses that the host must reach.
     package mutating func survey(own: Set<IPAddress>, peers: Set<IPAddress>) {
         let effect: StaticString = "the interfaces that the host needs aren't known"
-        guard let list = DroppedErrors.attempt(effect, { try route.links() }),
+        guard let list = DroppedErrors.attempt(effect, { try LinkCache.links() }),
             let addresses = DroppedErrors.attempt(effect, { try route.addresses(of: list) })
         else {
             defaults = nil

@@ -57,12 +57,16 @@ package struct HostInventory: Sendable {
     package func isIntact(_ found: Findings) -> Bool {
         guard interfaces.keys.allSatisfy(found.attached.contains) else { return false }
         guard let chains = found.chains else { return true }
+        return !interfaces.values.contains { $0.isGuarded && $0.passing == nil } && chains == expectedChains
+    }
+
+    var expectedChains: [String: IngressGuard.Chain] {
         var expected: [String: IngressGuard.Chain] = [:]
         for interface in interfaces.values where interface.isGuarded {
-            guard let passing = interface.passing else { return false }
+            guard let passing = interface.passing else { continue }
             expected[interface.name] = IngressGuard.Chain(rules: passing.count)
         }
-        return chains == expected
+        return expected
     }
 
     /// Compares the inventory with the host.

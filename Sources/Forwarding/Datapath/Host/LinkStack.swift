@@ -19,7 +19,7 @@ package struct LinkStack: Sendable {
     }
 
     /// The current links; none if they can't be read.
-    static var current: LinkStack { LinkStack((try? RouteNetlink().links()) ?? []) }
+    static var current: LinkStack { LinkStack((try? LinkCache.links()) ?? []) }
 
     subscript(_ name: String) -> RouteNetlink.Link? { byName[name] }
     subscript(_ index: Int32) -> RouteNetlink.Link? { byIndex[index] }

@@ -23,7 +23,7 @@ extension KernelDatapath {
             let inventory = HostInventory(Dictionary(uniqueKeysWithValues: interfaces))
             let found = HostInventory.Findings(attached: attached, chains: chains.chains())
             if !linksChanged, inventory.isIntact(found) { return damage }
-            let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
+            let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.links() }
             guard let links else { return damage }
             let repairs = inventory.repairs(found, LinkStack(links))
             if let report = chains.apply(repairs.chains, authors: authors).report { damage.reports.append(report) }

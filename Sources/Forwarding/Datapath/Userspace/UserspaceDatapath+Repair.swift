@@ -16,13 +16,18 @@ extension UserspaceDatapath {
         // After `stop()`, the interfaces belong to a stand-in or to the next node.
         guard isRunning else { return damage }
         damage.note(shaper.change())
+        let isAudit = state.withLock {
+            $0.audits.isDue(ports: ports.count, force: !authors.isEmpty, now: monotonicNanoseconds())
+        }
+        guard isAudit || linksChanged else { return damage }
         let inventory = HostInventory(ports.compactMapValues(\.interface))
         let attached = inventory.interfaces.filter { number, interface in
             ports[number]?.descriptors.first.map { interfaceIndex(of: $0.number) } == interface.index
         }
-        let found = HostInventory.Findings(attached: Set(attached.keys), chains: chains.chains())
+        let found = HostInventory.Findings(
+            attached: Set(attached.keys), chains: isAudit ? chains.chains() : inventory.expectedChains)
         if !linksChanged, inventory.isIntact(found) { return damage }
-        let links = DroppedErrors.attempt("the datapath isn't repaired") { try RouteNetlink().links() }
+        let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.links() }
         guard let links else { return damage }
         let repairs = inventory.repairs(found, LinkStack(links))
         let (failures, report) = chains.apply(repairs.chains, authors: authors)

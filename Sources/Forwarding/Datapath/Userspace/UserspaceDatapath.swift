@@ -29,6 +29,7 @@ package final class UserspaceDatapath: Datapath {
         var ports: [PortNumber: Port] = [:]
         var threads: [NamedThread] = []
         var nextNumber: UInt32 = 1
+        var audits = AuditSchedule()
         var meters: [MeterNumber: MeterBucket] = [:]
     }
 

@@ -53,7 +53,7 @@ struct LostAddressController: NodeService, Reconciler {
         // No event reports changes of IPv6 addresses.
         let mustPoll = !lost.missing.isEmpty || needed.contains { $0.family == .ipv6 }
         guard pass.isTriggered || mustPoll || needed != checked else { return }
-        let present = try await hostThread.run { Set(try RouteNetlink().addresses().map(\.own)) }
+        let present = try await hostThread.run { Set(try RouteNetlink().addresses(of: LinkCache.links()).map(\.own)) }
         report(lost.update(needed: needed, present: present, now: monotonicNanoseconds()))
         file.edit { $0.localAddresses = lost.local.map(\.description).sorted() }
         (self.lost, checked) = (lost, needed)

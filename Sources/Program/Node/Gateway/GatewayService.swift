@@ -178,7 +178,7 @@ final class GatewayService: NodeService {
     /// Passes carriers and MTUs of interfaces to the daemons, and starts daemons whose interface appeared.
     private func look() {
         if replica.withState({ $0.topology.ports.uplinks.isEmpty }) { return }
-        let links = DroppedErrors.attempt("carriers of uplinks aren't checked") { try RouteNetlink().links() }
+        let links = DroppedErrors.attempt("carriers of uplinks aren't checked") { try LinkCache.links() }
         guard let links else { return }
         let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
         let mtus = Dictionary(links.map { ($0.name, $0.mtu) }, uniquingKeysWith: { a, _ in a })

@@ -95,7 +95,7 @@ final class PortHealthService: NodeService {
                 replica.alarms.clear(.services)
                 return
             }
-            let links = DroppedErrors.attempt("ports of services aren't checked") { try RouteNetlink().links() }
+            let links = DroppedErrors.attempt("ports of services aren't checked") { try LinkCache.links() }
             guard let links else { return }
             let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
             var trouble: String?

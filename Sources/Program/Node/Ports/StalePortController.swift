@@ -45,7 +45,7 @@ struct StalePortController: NodeService, Reconciler {
 
     /// The `keep` of the ports whose interfaces are gone, by interface.
     private func missing(_ ports: [Port]) -> [String: UInt32] {
-        let links = ports.contains { $0.keep == 0 } ? try? RouteNetlink().links() : nil
+        let links = ports.contains { $0.keep == 0 } ? try? LinkCache.links() : nil
         let unmarked = Set(
             (links ?? []).filter { $0.alias != PortCollector.alias && Veth(named: $0.name) == nil }.map(\.name))
         var found: [String: UInt32] = [:]
