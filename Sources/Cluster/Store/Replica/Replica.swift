@@ -396,6 +396,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         addresses[raft.id] = nil
         voters = Set(state.nodes.values.filter { $0.role == .voter }.map(\.id))
         format = state.format
+        (transport.voters, transport.isVoter) = (voters, voters.contains(raft.id))
         transport.certificates = state.nodes.mapValues(\.certificate)
         // A removed node stays reachable until the consensus has removed it, too: its vote may be needed for that.
         transport.update(

@@ -27,6 +27,8 @@ final class PeerLink {
         var run: UInt64 = 0
         var isReady = false
         var isConnecting = false
+        /// Whether it waits in the ``HandshakeQueue``.
+        var isQueued = false
         /// Frames that wait for the connection.
         var queue: [ByteBuffer] = []
         var queuedBytes = 0
@@ -95,7 +97,16 @@ final class PeerLink {
     }
 
     private func connect(_ index: Int) {
-        guard !lanes[index].isConnecting, lanes[index].retry == nil, !lanes[index].isReady else { return }
+        guard !lanes[index].isConnecting, lanes[index].retry == nil, !lanes[index].isReady, !lanes[index].isQueued
+        else { return }
+        guard transport.isQueued(id) else { return open(index) }
+        lanes[index].isQueued = true
+        transport.enqueue(.init(node: id, index: index), isRetry: lanes[index].failures > 0)
+    }
+
+    func openQueued(_ index: Int) { if exchange(&lanes[index].isQueued, with: false) { open(index) } }
+
+    private func open(_ index: Int) {
         guard let target = transport.address(of: id, attempt: lanes[index].failures) else {
             return fail(index, lanes[index].generation, LinkFailure("its address is not known"))
         }
@@ -128,6 +139,8 @@ final class PeerLink {
                 case .success(let channel):
                     if link.lanes[index].generation == generation {
                         link.lanes[index].channel = channel
+                        link.transport.handshakes.connected(
+                            .init(node: link.id, index: index), now: NIODeadline.now().uptimeNanoseconds)
                     } else {
                         channel.close(promise: nil)
                     }
@@ -154,6 +167,7 @@ final class PeerLink {
         lanes[index].queue.removeAll()
         channel.flush()
         if index == 0 { transport.connected(id) }
+        transport.handshakeEnded(.init(node: id, index: index))
     }
 
     fileprivate func hello(_ lane: PeerFrame.Lane) -> PeerFrame { transport.hello(to: id, lane) }
@@ -164,6 +178,9 @@ final class PeerLink {
 
     fileprivate func fail(_ index: Int, _ generation: Int, _ reason: LinkFailure) {
         guard lanes[index].generation == generation else { return }
+        let isOverloaded =
+            lanes[index].isConnecting && lanes[index].channel != nil && reason.refusal == nil && transport.isQueued(id)
+        defer { transport.handshakeEnded(.init(node: id, index: index)) }
         lanes[index].channel?.close(promise: nil)
         lanes[index].channel = nil
         lanes[index].isReady = false
@@ -180,7 +197,9 @@ final class PeerLink {
         if index == 0 || index == Int(PeerFrame.Lane.bulk.rawValue) { transport.failQuestions(to: id, reason) }
         lanes[index].failures += 1
         let bound = NIOLoopBound(self, eventLoop: transport.loop)
-        lanes[index].retry = transport.loop.scheduleTask(in: transport.backoff(lanes[index].failures)) {
+        lanes[index].retry = transport.loop.scheduleTask(
+            in: transport.backoff(lanes[index].failures, isOverloaded: isOverloaded)
+        ) {
             let link = bound.value
             link.lanes[index].retry = nil
             if !link.lanes[index].queue.isEmpty { link.connect(index) }

@@ -44,9 +44,13 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     private var detours: [NodeID: String] = [:]
     /// Addresses that can't be reached.
     private var down: [NodeID: Set<String>] = [:]
-    private var names: [NodeID: String] = [:]
+    private(set) var names: [NodeID: String] = [:]
     private(set) var removed: Set<NodeID> = []
-    private var links: [NodeID: PeerLink] = [:]
+    private(set) var links: [NodeID: PeerLink] = [:]
+    var voters: Set<NodeID> = []
+    var isVoter = false
+    var handshakes = HandshakeQueue<LaneID>()
+    var handshakeTimer: Scheduled<Void>?
     private var toFlush: [PeerLink] = []
     private var isFlushing = false
     private var isStopped = false
@@ -233,9 +237,11 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     }
 
     /// The delay before the next attempt. It grows with each failure, and is random so that nodes don't return all at once.
-    func backoff(_ failures: Int) -> TimeAmount {
-        // Half a second at most, so that a node that was cut off catches up quickly.
-        let bound = min(50 << min(failures - 1, 4), 500)
+    ///
+    /// - Parameter isOverloaded: whether the peer accepted the connection, but completed no handshake.
+    func backoff(_ failures: Int, isOverloaded: Bool) -> TimeAmount {
+        // Otherwise half a second at most, so that a node that was cut off catches up quickly.
+        let bound = min(50 << min(failures - 1, 4), 500) * (isOverloaded ? 8 : 1)
         return .milliseconds(Int64.random(in: Int64(bound / 2)...Int64(bound), using: &random))
     }
 
@@ -364,6 +370,8 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         loop.preconditionInEventLoop()
         isStopped = true
         listener.stop()
+        handshakes = HandshakeQueue()
+        handshakeTimer?.cancel()
         for link in links.values { link.close() }
         for request in requests.values {
             request.timer.cancel()
