@@ -30,6 +30,8 @@ package struct AgentCounters: Sendable, Equatable {
     package var rateLimited: UInt64 = 0
     /// Packets from datapath ports without a virtual port.
     package var unbound: UInt64 = 0
+    /// Mirror copies beyond the limit for one packet, counted at upcalls.
+    package var lostCopies: UInt64 = 0
     /// Log lines that rules wrote.
     package var logged: UInt64 = 0
     /// Log lines that exceeded the rate limit of their rule.

@@ -57,10 +57,8 @@ struct Backlog {
         waiters.append((revalidated + invalid.count, reply))
     }
 
-    mutating func takeInvalid() -> [FlowID] {
-        let ids = Array(invalid.prefix(AgentLimits.flowsPerStep))
-        revalidated += ids.count
-        if ids.count == invalid.count { invalid = [] } else { invalid.removeFirst(ids.count) }
-        return ids
+    mutating func removeInvalid(_ count: Int) {
+        revalidated += count
+        if count == invalid.count { invalid = [] } else { invalid.removeFirst(count) }
     }
 }

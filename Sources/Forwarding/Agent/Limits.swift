@@ -102,6 +102,10 @@ package enum AgentLimits {
     package static let segmentClaims = 4096
     /// Generated packets may cause further ones up to this depth.
     package static let generations = 4
+    /// Packets that take more steps of rule evaluation count against their tenant's share.
+    static let freeRuleSteps = 8192
+    /// That share, in steps a second on each packet thread. A tenth may be used at once.
+    static let ruleStepsPerSecond: UInt64 = 10_000_000
     /// Distinct tags of one flow. A flow with more isn't installed.
     package static let tagsPerFlow = 512
 }

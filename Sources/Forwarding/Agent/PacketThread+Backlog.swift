@@ -11,8 +11,9 @@ extension PacketThread {
     func revalidate(_ ids: [FlowID], portsChanged: Bool = false, _ thread: any DatapathThread) {
         let first = Array(ids.prefix(AgentLimits.flowsPerStep))
         if portsChanged { reportHandshakes(of: first, thread) }
-        decideAgain(first, thread)
-        for id in ids.dropFirst(first.count) where flows.setQueued(true, id) { backlog.invalid.append(id) }
+        for id in ids.dropFirst(decideAgain(first, thread)) where flows.setQueued(true, id) {
+            backlog.invalid.append(id)
+        }
     }
 
     /// Flows that may go with their port must first report that their handshake was completed.
@@ -39,9 +40,11 @@ extension PacketThread {
             inherit(Array(all.prefix(step)), use: use, thread)
         }
         if backlog.invalid.isEmpty { return }
-        let ids = backlog.takeInvalid().filter { flows.setQueued(false, $0) }
+        let ids = Array(backlog.invalid.prefix(AgentLimits.flowsPerStep))
         reportHandshakes(of: ids, thread)
-        decideAgain(ids, thread)
+        let done = decideAgain(ids, thread)
+        for id in ids.prefix(done) { _ = flows.setQueued(false, id) }
+        backlog.removeInvalid(done)
     }
 
     // MARK: - Counters and idle flows
@@ -78,6 +81,7 @@ extension PacketThread {
         backlog.nextSweep = max(backlog.nextReading, sweep.started + AgentLimits.expiryIntervalNanoseconds)
         trafficLog.advance(to: now)
         for request in sweep.requests { reply(to: request, flows: sweep.reports ?? []) }
+        ruleDebts = ruleDebts.filter { $0.value > now }
         flows.trim()
         stateful.trim()
         flowsMissingState.trim()

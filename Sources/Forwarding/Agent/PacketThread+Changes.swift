@@ -167,8 +167,12 @@ extension PacketThread {
     }
 
     /// Re-evaluates flows. Unchanged flows stay, changed ones are replaced in place, and those that may not exist any longer are removed.
-    func decideAgain(_ ids: [FlowID], _ thread: any DatapathThread) {
-        for id in ids {
+    ///
+    /// - Returns: how many were handled. It stops early after expensive ones.
+    func decideAgain(_ ids: [FlowID], _ thread: any DatapathThread) -> Int {
+        var work = 0
+        for (done, id) in ids.enumerated() {
+            if work > AgentLimits.freeRuleSteps { return done }
             guard let slot = flows.find(id) else { continue }
             let record = flows[slot]
             // Packets for a port that isn't here are held for a while. That needs an upcall, so there must be no flow.
@@ -178,6 +182,7 @@ extension PacketThread {
             }
             counters.simulated &+= 1
             resimulate(record.sample)
+            work += simulator.ruleSteps + 8 * simulator.verdict.outputs.count
             if let query = waitedFor {
                 // The flow stays as it is until the neighbor answers or times out.
                 flows.retag(id, simulator.verdict.tags, own: simulator.verdict.connectionTags)
@@ -215,6 +220,7 @@ extension PacketThread {
                 }
             }
         }
+        return ids.count
     }
 
     /// Whether a packet like the last simulated one would move a station to another port.

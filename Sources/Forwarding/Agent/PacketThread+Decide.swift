@@ -63,6 +63,7 @@ extension PacketThread {
         let decision = decision(for: packet.key)
         let begins = simulator.verdict.beginsConnection
         let isOfFlood = isOfFlood(at: port)
+        counters.lostCopies &+= UInt64(simulator.lostCopies)
         if simulator.verdict.isCacheable, !begins, !isOfFlood, !isOpening(packet.key) { install(decision, thread) }
         report(simulator.verdict, packet.key, at: port)
         // A flow that passes a packet up has counted it, as passed.
@@ -141,6 +142,11 @@ extension PacketThread {
 
     private func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex) {
         counters.simulated &+= 1
+        if !ruleDebts.isEmpty { limitRuleSteps(at: port) }
+        defer {
+            if simulator.ruleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
+            simulator.maxRuleSteps = SimulationLimits.ruleSteps
+        }
         simulator.simulate(
             SimulatedPacket(
                 key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,

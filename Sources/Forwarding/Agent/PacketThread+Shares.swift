@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
+import Simulation
 import Topology
 
 extension PacketThread {
@@ -11,6 +12,24 @@ extension PacketThread {
         let limit = epoch.fabric.topology.limit(.flows, of: tenant).map(Int.init)
         flowShares[number] = FlowShare(tenant: shares[tenant], limit: limit)
         return flowShares[number]
+    }
+
+    /// Lets only cheap packets through while a port's tenant has used up its share of rule evaluation.
+    @inline(never)
+    func limitRuleSteps(at port: PortIndex) {
+        if ruleDebts[epoch.fabric.path(port).device.tenant] ?? 0 > now + 100_000_000 {
+            simulator.maxRuleSteps = AgentLimits.freeRuleSteps
+        }
+    }
+
+    /// Charges the last simulation to that share.
+    @inline(never)
+    func chargeRuleSteps(at port: PortIndex) {
+        guard simulator.maxRuleSteps == SimulationLimits.ruleSteps else { return }
+        let tenant = epoch.fabric.path(port).device.tenant
+        ruleDebts[tenant] =
+            max(now, ruleDebts[tenant] ?? 0) + UInt64(simulator.ruleSteps) * 1_000_000_000
+            / AgentLimits.ruleStepsPerSecond
     }
 
     /// Whether a tenant's rules may log one more line.

@@ -92,6 +92,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var counters = AgentCounters()
     var errorBudget: [PortIndex: EventBudget] = [:]
     var answerBudget: [PortIndex: EventBudget] = [:]
+    /// The time at which each tenant will have paid for its expensive packets.
+    var ruleDebts: [String: UInt64] = [:]
     var refusals: [PortIndex: RefusalWatch] = [:]
     /// The last result of ``FlowReplication/receiveWaiting()``.
     var datagramsSeen: UInt64 = 0
@@ -214,6 +216,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Installs the flow of the last simulation, if there is room.
     func install(_ decision: Decision, _ thread: any DatapathThread, isStanding: Bool = false) {
         guard simulator.verdict.tags.count + simulator.verdict.connectionTags.count <= AgentLimits.tagsPerFlow,
+            simulator.verdict.rules.count <= AgentLimits.freeRuleSteps,
             flows.count < AgentLimits.flowsPerThread / 2 || isStanding || hasRoom(decision.sample.inPort)
         else {
             counters.tableFull &+= 1

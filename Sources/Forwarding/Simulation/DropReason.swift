@@ -100,6 +100,8 @@ package enum DropReason: String, Sendable, CaseIterable {
     case serviceUnknown = "of no traffic that goes through the service"
     /// The packet entered more ports than ``SimulationLimits`` allow, which means a loop.
     case loop = "too many devices: a loop"
+    /// See ``SimulationLimits/ruleSteps``.
+    case tooManyRules = "too many rules to evaluate"
     /// The router or bridge processed the packet itself.
     case consumed = "consumed"
 }

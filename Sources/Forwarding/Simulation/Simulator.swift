@@ -11,6 +11,9 @@ package enum SimulationLimits {
     package static let portsEntered = 96
     /// Ports that all copies of one packet may enter together.
     package static let portsEnteredByAll = 8192
+    /// Steps of rule evaluation for one packet and all its copies: one for each rule that is examined, and one for each 64
+    /// rules of a chain that is entered. That is a few milliseconds at most.
+    package static let ruleSteps = 262_144
     /// Bytes of an IPv4 packet that an ICMP error quotes at most. The error then has up to 576 bytes (RFC 1812 section 4.3.2.3).
     package static let quotedIPv4 = 576 - 28
     /// The same for ICMPv6: the error fits the minimum MTU (RFC 4443 section 2.4).
@@ -53,6 +56,12 @@ package struct Simulator: ~Copyable {
     package var isTracing = false
     /// `nil` for real packets.
     package var choices: Choices?
+    /// Lower while the sender's tenant has used up its share.
+    package var maxRuleSteps = SimulationLimits.ruleSteps
+    /// The steps that the last simulation took.
+    package internal(set) var ruleSteps = 0
+    /// Copies that mirrors didn't get in the last simulation, because the packet had too many.
+    package internal(set) var lostCopies = 0
 
     let fabric: Fabric
     let portRecords: RecordTable<PortRecord>
@@ -213,6 +222,7 @@ package struct Simulator: ~Copyable {
         length = packet.length
         portsEntered = 0
         portsEnteredByAll = 0
+        (ruleSteps, lostCopies) = (0, 0)
         quoted = nil
         queryID = nil
         translating.view = -1
@@ -257,6 +267,8 @@ package struct Simulator: ~Copyable {
     private static let manyTags = 128
 
     mutating func finish() {
+        // No flow, and no list of rules: both would be as large as the work was.
+        if ruleSteps > maxRuleSteps { return giveUp() }
         moveTags()
         if hidesProtocol, verdict.mask.includes(.ipProtocol) { verdict.isCacheable = false }
         // Remove the duplicates that decisions about many ports have.
@@ -292,6 +304,15 @@ package struct Simulator: ~Copyable {
             verdict.translations.removeAll(keepingCapacity: true)
             verdict.learned.removeAll { if case .fragment = $0 { true } else { false } }
         }
+    }
+
+    @inline(never)
+    private mutating func giveUp() {
+        let trace = verdict.trace
+        verdict.reset(to: original)
+        (verdict.isCacheable, verdict.trace) = (false, trace)
+        verdict.drop = .tooManyRules
+        verdict.dropPort = ingress
     }
 
     // MARK: - Results

@@ -44,7 +44,7 @@ extension Questions {
 struct CaptureSession {
     private let node: any NodeInterface
     private let port: PortPath
-    private let id = UInt32.random(in: .min ... .max)
+    private let id: UInt32
     private var received: [String: Int] = [:]
     private var lost: [String: UInt64] = [:]
     /// The hosts that didn't answer at the start.
@@ -55,7 +55,8 @@ struct CaptureSession {
     private static let roundsOfReport = 5
 
     /// Returns when the hosts capture.
-    init(_ port: PortPath, on node: any NodeInterface) async throws {
+    init(_ port: PortPath, on node: any NodeInterface, isByOperator: Bool) async throws {
+        id = .random(in: 0..<Mirror.operatorCaptureBit) | (isByOperator ? Mirror.operatorCaptureBit : 0)
         self.node = node
         self.port = port
         for _ in 0..<40 {

@@ -112,7 +112,7 @@ struct TrafficEndpoints {
             let port = try call.port(in: node.replica.state.topology).path
             try call.mayWrite(port.device.tenant)
             let count = try call.number("count", 1...Int.max) ?? .max
-            let session = try await CaptureSession(port, on: node)
+            let session = try await CaptureSession(port, on: node, isByOperator: call.caller.role == .operator)
             let deadline = try call.number("seconds", 1...86_400).map { ContinuousClock.now + .seconds($0) }
             call.caller.audit("a capture was started", port.logFields())
             return Reply(

@@ -49,8 +49,10 @@ package final class Captures: Sendable {
     package func collect(_ id: UInt32, at port: PortPath, received: Int, now: UInt64) -> Batch? {
         captures.withLock { captures in
             if captures[id] == nil {
-                let own = captures.values.count { $0.port.device.tenant == port.device.tenant }
-                guard captures.count < Self.most.inAll, own < Self.most.ofTenant else { return nil }
+                // Operators and tenants each have these limits.
+                let rivals = captures.filter { ($0.key ^ id) & Mirror.operatorCaptureBit == 0 }
+                let own = rivals.values.count { $0.port.device.tenant == port.device.tenant }
+                guard rivals.count < Self.most.inAll, own < Self.most.ofTenant else { return nil }
                 captures[id] = Capture(port: port, batch: Batch(start: received))
                 onBegin.closure?()
             }

@@ -51,7 +51,8 @@ extension Simulator {
 
     /// Whether any entry of a list matches. The list has only conditions, and no actions.
     mutating func anyHolds(_ chain: ChainView, _ place: FilterContext) -> Bool {
-        guard chain.words > 0 else { return false }
+        ruleSteps &+= chain.count
+        guard chain.words > 0, ruleSteps <= maxRuleSteps else { return false }
         let bits = scratch + scratchTop
         for word in 0..<chain.words { bits[word] = ~0 }
         var read: UInt16 = 0
@@ -69,6 +70,7 @@ extension Simulator {
         depend(on: chain.tag)
         let words = chain.words
         guard words > 0 else { return .end }
+        ruleSteps &+= words
         let bits = scratch + scratchTop
         scratchTop += words
         defer { scratchTop -= words }
@@ -86,13 +88,15 @@ extension Simulator {
             }
             at = word * 64 + left.trailingZeroBitCount
             if at >= chain.count { break }
+            ruleSteps &+= 1
+            if ruleSteps > maxRuleSteps { return .drop }
             let entry = chain.entries[at]
             guard holds(entry, chain, place, &read, bits, at) else {
                 bits[at / 64] &= ~(1 << UInt64(at % 64))
                 continue
             }
             verdict.rules.append(RuleReference(chain: index, rule: entry.rule))
-            if isTracing { noteRule(index, entry) }
+            if isTracing, verdict.rules.count <= Chain.rulesPerChain { noteRule(index, entry) }
             switch entry.action {
             case .accept: return .accept
             case .drop: return .drop

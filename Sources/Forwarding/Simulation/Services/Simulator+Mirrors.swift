@@ -25,12 +25,13 @@ package struct MirrorCopy: Sendable, Equatable {
     package var sample: UInt32
     /// The port where the packet arrived; `nil`: a device made it.
     package var ingress: PortIndex?
+    var share = Mirror.Share.tenant
 }
 
 /// Mirrors. Packets are copied with the headers that they have at that point. On arrival they are copied before the port's filters,
 /// so that dropped packets are copied too. Decisions never depend on mirrors.
 extension Simulator {
-    /// Maximum number of copies of one packet.
+    /// Maximum number of copies of one packet, for each ``Mirror/Share``.
     private static let mostCopies = 16
 
     /// Copies a packet that enters a device by a port.
@@ -64,7 +65,8 @@ extension Simulator {
         _ list: [Int32], _ inPort: Int32, at index: Int32, device port: InPlace<PortRecord>, isDetour: Bool
     ) {
         let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
-        for place in list where verdict.copies.count < Simulator.mostCopies {
+        ruleSteps &+= 8 * list.count
+        for place in list where ruleSteps <= maxRuleSteps {
             let entry = fabric.tables.mirrors.entries[Int(place)]
             depend(on: entry.tag)
             // Flow records count a packet once, wherever it passes.
@@ -79,6 +81,11 @@ extension Simulator {
                 guard anyHolds(program.view, place) else { continue }
             }
             guard let destination = destination(of: entry) else { continue }
+            let share = entry.mirror.share
+            guard verdict.copies.count(where: { $0.share == share }) < Simulator.mostCopies else {
+                lostCopies += 1
+                continue
+            }
             if isTracing {
                 let what = entry.mirror.target.isRecord ? "recorded for" : "copied to"
                 let sample = entry.mirror.effectiveSample
@@ -91,7 +98,7 @@ extension Simulator {
                 MirrorCopy(
                     destination: destination, header: headerNow(), mirror: entry.mirror.path,
                     length: entry.mirror.length ?? 0, isLimited: entry.mirror.limit != nil,
-                    sample: entry.mirror.effectiveSample, ingress: ingress))
+                    sample: entry.mirror.effectiveSample, ingress: ingress, share: share))
         }
     }
 

@@ -125,6 +125,19 @@ extension Mirror: TenantObject {
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 
+    /// Mirrors of one share can't crowd out those of another.
+    package enum Share: Sendable { case tenant, operators, tenantCapture, operatorCapture }
+
+    /// Set in the IDs of captures that operators run.
+    package static let operatorCaptureBit: UInt32 = 1 << 31
+
+    package var share: Share {
+        if case .capture(let id, _) = target {
+            return id & Self.operatorCaptureBit == 0 ? .tenantCapture : .operatorCapture
+        }
+        return target.port?.device.tenant == path.tenant ? .tenant : .operators
+    }
+
     /// Only operators send copies out of the tenant, so such a mirror is theirs.
     package var reservedDeletion: String? {
         guard let port = target.port else { return "copies to \(target)" }
@@ -133,10 +146,10 @@ extension Mirror: TenantObject {
 
     package func reservedChange(from old: Mirror?) -> String? {
         guard var old, old.target == target else { return reservedDeletion ?? old?.reservedDeletion }
-        if target.port != nil { return reservedDeletion }
+        if !target.isRecord { return old == self && target.port == nil ? nil : reservedDeletion }
         // Sampling more packets costs all tenants of the hosts, so a tenant may only switch it on and off.
         old.isEnabled = isEnabled
-        return target.isRecord && old != self ? "flow records (except enabled)" : nil
+        return old != self ? "flow records (except enabled)" : nil
     }
 
     /// Sources that were deleted would be mistakes in a manifest.
