@@ -37,6 +37,6 @@ package enum StoreLimits {
     static let syncSeconds = 3
     /// Bytes of a response to another node.
     static let responseBytes = 8 << 20
-    /// Objects in the changes that are kept for watchers.
-    static let historyObjects = 50_000
+    /// Memory of the changes that are kept for watchers: 50,000 small objects.
+    static let historyBytes = 20_000_000
 }

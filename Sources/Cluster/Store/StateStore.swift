@@ -27,7 +27,7 @@ package final class StateStore {
                 try database.run(
                     """
                     PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;
-                    PRAGMA wal_autocheckpoint=0; PRAGMA temp_store=MEMORY;
+                    PRAGMA wal_autocheckpoint=4096; PRAGMA journal_size_limit=\(20 << 20); PRAGMA temp_store=MEMORY;
                     """)
             }
             found = try database.userVersion()

@@ -18,6 +18,9 @@ package struct Problem: Error, Sendable, Equatable {
         self.remedy = remedy
     }
 
+    /// A refusal lists the first so many problems. They are replicated state, so all versions must agree on them.
+    package static let maxReported = 50
+
     /// Compares the stored fields, so that a problem equals its decoded copy.
     package static func == (a: Problem, b: Problem) -> Bool {
         (a.object, a.reason, a.remedy) == (b.object, b.reason, b.remedy)

@@ -39,8 +39,17 @@ extension Draft {
         }
     }
 
+    /// Makes the change conflict with other changes of the tenants that it is reviewed for. Two changes that are harmless alone
+    /// may break an expectation together.
+    mutating func pinExpectingTenants() {
+        guard state.format >= Transaction.tenantPinFormat else { return bounds.append(.topology(topology.revision)) }
+        bounds += expectingTenants.sorted().map { .tenant($0, fingerprint: state.tenants[$0].fingerprint) }
+    }
+
     mutating func signExpectations(by caller: Caller) {
-        for (key, object) in changed where key.kind == Expectations.kind && !isUndo {
+        // An undo restores the author, unless that would let a tenant bind operators.
+        if isUndo, caller.tenant == nil || caller.name == Topology.cluster { return }
+        for (key, object) in changed where key.kind == Expectations.kind {
             guard var own = object?.as(Expectations.self), own.isByTenant != (caller.tenant != nil) else { continue }
             own.isByTenant.toggle()
             put(TopologyObject(own))

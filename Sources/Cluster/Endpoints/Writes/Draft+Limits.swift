@@ -27,6 +27,31 @@ extension Draft {
                 throw .overLimit(limit, of: tenant, usage, most, "delete some")
             }
         }
+        try checkStorageQuota(of: tenant)
+    }
+
+    /// Refuses objects that would take the Raft log or a packet too long, whoever writes them.
+    func refuseExpensiveObjects() throws(APIError) {
+        var tenants: Set<String> = []
+        for (key, object) in changed where key.kind != Port.kind {
+            if key.kind == Chain.kind { tenants.insert(key.path.tenant) }
+            if let problem = object?.as(Router.self)?.oversizeProblem { throw APIError(.invalid, [problem]) }
+        }
+        if tenants.isEmpty { return }
+        let after = applied(to: topology)
+        let problems = tenants.sorted().compactMap { after.expansionProblem(of: $0, since: topology) }
+        if !problems.isEmpty { throw APIError(.invalid, problems) }
+    }
+
+    /// Covers all fields, also the lists that `entries` doesn't count.
+    private func checkStorageQuota(of tenant: String) throws(APIError) {
+        guard let quota = topology.storageQuota(of: tenant) else { return }
+        let growth = changed.reduce(0) { $0 + ($1.value?.quotaBytes ?? 0) - (topology[$1.key]?.quotaBytes ?? 0) }
+        guard growth > 0, case let usage = state.tenants[tenant].quotaBytes + growth, usage > quota else { return }
+        let problem = Problem(
+            "tenant \(tenant)", "its storage quota is \(quota) bytes, and this change needs \(usage)",
+            remedy: "shorten long lists, or ask an operator to raise entries in limits of the tenant")
+        throw APIError(409, "over-limit", "Over a limit", "\(problem.object): \(problem.reason)", problems: [problem])
     }
 
     /// The limits that writing an object may use more of.
@@ -44,7 +69,7 @@ extension Draft {
 }
 
 extension APIError {
-    fileprivate static func overLimit(
+    package static func overLimit(
         _ limit: TenantSettings.Limit, of tenant: String, _ usage: Int, _ most: UInt32, _ remedy: String
     ) -> APIError {
         let problem = Problem(

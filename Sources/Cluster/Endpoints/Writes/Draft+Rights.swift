@@ -11,6 +11,7 @@ extension Draft {
     mutating func check(for call: Call) throws(APIError) {
         let keys = changed.keys.sorted()
         for key in keys { try call.mayWrite(key.tenant) }
+        try refuseExpensiveObjects()
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
             try refuseUselessTunnels()

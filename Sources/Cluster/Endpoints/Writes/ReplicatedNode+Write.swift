@@ -22,6 +22,7 @@ extension ReplicatedNode {
             try draft.check(for: call)
             draft.signExpectations(by: call.caller)
             if draft.isDryRun || !draft.expectingTenants.isEmpty && call.caller.name != Topology.cluster {
+                draft.pinExpectingTenants()
                 unreviewed = draft
             }
             changed = draft.changed

@@ -19,7 +19,11 @@ package struct HistoryEntry: Sendable {
         package var object: TopologyObject?
         /// The revision that created the object; 0 if it was deleted.
         package var created: UInt64
+        var storedBytes = 0
     }
+
+    /// An estimate. Long lists take about twelve times their stored size.
+    fileprivate var memoryBytes: Int { changes.reduce(0) { $0 + 400 + 12 * max(0, $1.storedBytes - 256) } }
 }
 
 extension HistoryEntry {
@@ -30,11 +34,11 @@ extension HistoryEntry {
     }
 }
 
-/// The latest changes of the topology, for watchers. Their number is limited; without older ones, watchers read everything again.
+/// The latest changes of the topology, for watchers. Their number and size are limited; without older ones, watchers read everything again.
 package final class History: Sendable {
     private struct Contents {
         var entries: [HistoryEntry] = []
-        var objects = 0
+        var bytes = 0
         /// The latest revision whose changes were dropped.
         var compacted: UInt64 = 0
         var watchers: [UInt64: AsyncStream<Void>.Continuation] = [:]
@@ -79,22 +83,22 @@ package final class History: Sendable {
     func add(_ entries: [HistoryEntry]) {
         let watchers = contents.withLock { contents in
             contents.entries += entries
-            contents.objects += entries.reduce(0) { $0 + $1.changes.count }
+            contents.bytes += entries.reduce(0) { $0 + $1.memoryBytes }
             var surplus = contents.entries.count - StoreLimits.history
             // Remove at least a tenth at once, so that not every change moves the whole array.
             if surplus <= StoreLimits.history / 10 { surplus = 0 }
-            if contents.objects > StoreLimits.historyObjects {
-                // Remove the oldest entries until half of the objects are left, but never the newest entry.
-                var (left, count) = (contents.objects, 0)
-                while left > StoreLimits.historyObjects / 2, count < contents.entries.count - 1 {
-                    left -= contents.entries[count].changes.count
+            if contents.bytes > StoreLimits.historyBytes {
+                // Remove the oldest entries until half of the bytes are left, but never the newest entry.
+                var (left, count) = (contents.bytes, 0)
+                while left > StoreLimits.historyBytes / 2, count < contents.entries.count - 1 {
+                    left -= contents.entries[count].memoryBytes
                     count += 1
                 }
                 surplus = max(surplus, count)
             }
             if surplus > 0 {
                 contents.compacted = contents.entries[surplus - 1].revision
-                contents.objects -= contents.entries[..<surplus].reduce(0) { $0 + $1.changes.count }
+                contents.bytes -= contents.entries[..<surplus].reduce(0) { $0 + $1.memoryBytes }
                 contents.entries.removeFirst(surplus)
             }
             return Array(contents.watchers.values)
@@ -111,7 +115,7 @@ package final class History: Sendable {
     func reset(to revision: UInt64) {
         let watchers = contents.withLock { contents in
             contents.entries.removeAll()
-            contents.objects = 0
+            contents.bytes = 0
             contents.compacted = revision
             return Array(contents.watchers.values)
         }

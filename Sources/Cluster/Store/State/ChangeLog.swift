@@ -45,7 +45,10 @@ package struct ChangeRecord: Sendable, Equatable {
 }
 
 extension ChangeRecord {
-    init(_ transaction: Transaction, at revision: UInt64, _ changes: [ObjectChange], events: [Event]) {
+    init(
+        _ transaction: Transaction, at revision: UInt64, _ changes: [ObjectChange], events: [Event],
+        isByTenant: @autoclosure () -> Bool = false
+    ) {
         var out = ByteWriter()
         for change in changes {
             change.key.encode(&out)
@@ -56,7 +59,8 @@ extension ChangeRecord {
             }
         }
         let caller = transaction.caller ?? "unknown"
-        let isOfMachines = changes.allSatisfy { $0.isOfMachine && ($0.before ?? $0.after)?.content.manager != nil }
+        let isOfMachines =
+            changes.allSatisfy { $0.isOfMachine && ($0.before ?? $0.after)?.content.manager != nil } && !isByTenant()
         self.init(
             revision: revision, time: transaction.time, caller: caller,
             isAutomatic: events.isEmpty && (isOfMachines || ChangeAuthor(stored: caller).principal.isNode),

@@ -194,7 +194,7 @@ extension ClusterState {
     }
 
     /// Maximum problems reported per transaction.
-    static let problemLimit = 50
+    static let problemLimit = Problem.maxReported
 
     /// Updates the versions and the digest for a change, and collects what changed.
     private mutating func note(_ change: inout Change, at index: LogIndex, _ applied: inout Applied) {
@@ -203,16 +203,19 @@ extension ClusterState {
             let key = changed.key
             let old = versions[key]
             if let old { sum.subtract(old.hash) }
+            if let old, let before = changed.before { tenants.count(before, old, of: key.tenant, sign: -1) }
             guard let object = changed.after else {
                 versions[key] = nil
                 applied.objects.append(.init(key: key, object: nil, created: 0))
                 continue
             }
             let version = Version(created: old?.version.created ?? index, modified: index)
-            let hash = StateDigest(of: ClusterState.row(object, version), named: .object(key))
-            versions[key] = Stamp(version: version, hash: hash)
-            sum.add(hash)
-            applied.objects.append(.init(key: key, object: object, created: version.created))
+            let row = ClusterState.row(object, version)
+            let stamp = Stamp(version: version, hash: StateDigest(of: row, named: .object(key)), size: row.count)
+            versions[key] = stamp
+            sum.add(stamp.hash)
+            tenants.count(object, stamp, of: key.tenant, sign: 1)
+            applied.objects.append(.init(key: key, object: object, created: version.created, storedBytes: row.count))
         }
         if applied.objects.count > 1 { applied.objects.sort { $0.key < $1.key } }
         for (key, old) in change.rows { swap(key, old, &applied) }
@@ -238,6 +241,9 @@ extension ClusterState {
     private func problem(of condition: Transaction.Precondition) -> Problem? {
         switch condition {
         case .atMost: return nil
+        case .tenant(let name, let fingerprint):
+            return tenants[name].fingerprint == fingerprint
+                ? nil : Problem("tenant \(name)", "was changed concurrently", remedy: "try again")
         case .topology(let revision):
             if revision == topology.revision { return nil }
             return Problem(

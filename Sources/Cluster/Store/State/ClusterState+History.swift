@@ -61,9 +61,23 @@ extension ClusterState {
         guard format >= ChangeLog.format else { return }
         let events = change.before == nil ? [] : transaction.operations.compactMap { event(of: $0, change) }
         if events.isEmpty, change.objects.all.isEmpty { return }
-        let record = ChangeRecord(transaction, at: applied.position.index, change.objects.all, events: events)
+
+        let record = ChangeRecord(
+            transaction, at: applied.position.index, change.objects.all, events: events,
+            isByTenant: format >= Transaction.tenantPinFormat && isTenant(transaction.caller))
         let dropped = changeLog.add(record, keeping: Array(trials.keys))
         applied.rows += ([record.revision] + dropped).map(RowKey.change)
+    }
+
+    /// A tenant's change is never automatic, even if it concerns only containers' ports.
+    private func isTenant(_ caller: String?) -> Bool {
+        let roles: [AccessRole?] =
+            switch caller.map({ ChangeAuthor(stored: $0).principal }) {
+            case .key(let name)?: [keys[name]?.role]
+            case .certificate(let name)?: clients.values.filter { $0.name == name }.map(\.role)
+            default: []
+            }
+        return roles.contains { if case .tenant? = $0 { true } else { false } }
     }
 
     private func event(of operation: Transaction.Operation, _ change: Change) -> ChangeRecord.Event? {

@@ -245,7 +245,9 @@ extension ClusterState {
             let name = object.key
             let hash = StateDigest(of: bytes, named: .object(name))
             topology[name] = object
-            versions[name] = Stamp(version: version, hash: hash)
+            let stamp = Stamp(version: version, hash: hash, size: bytes.count)
+            versions[name] = stamp
+            tenants.count(object, stamp, of: name.tenant, sign: 1)
             hold(object)
             sum.add(hash)
             return try reader.finish()

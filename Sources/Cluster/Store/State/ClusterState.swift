@@ -77,7 +77,11 @@ package struct ClusterState: Sendable {
     struct Stamp: Sendable, Hashable {
         var version: Version
         var hash: StateDigest
+        /// Of the row, in bytes.
+        var size: Int
     }
+
+    package internal(set) var tenants = TenantTotals()
 
     /// Nodes whose version doesn't support a command format, sorted by name.
     package func nodes(without format: UInt8) -> [NodeRecord] {

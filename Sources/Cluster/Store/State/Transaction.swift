@@ -10,9 +10,11 @@ package struct Transaction: Sendable, Equatable {
     /// that doesn't support it would have to stop.
     ///
     /// The declarations of kinds and fields raise it by their `since`.
-    package static let format = ObjectKind.all.reduce(callerFormat) { max($0, $1.newestFormat) }
+    package static let format = ObjectKind.all.reduce(tenantPinFormat) { max($0, $1.newestFormat) }
     /// The first format whose commands name their caller.
     package static let callerFormat: UInt8 = 5
+    /// The first format with ``Precondition/tenant(_:fingerprint:)``.
+    package static let tenantPinFormat: UInt8 = 10
     /// The format of version 0.3.0.
     static let formatOfVersion3: UInt8 = 4
     /// The format of version 0.4.0.
@@ -39,6 +41,7 @@ package struct Transaction: Sendable, Equatable {
         var format = caller == nil ? Transaction.firstFormat : Transaction.callerFormat
         for case .revision(let key, _) in preconditions { format = max(format, key.kind.since) }
         for case .atMost in preconditions { format = max(format, TenantDefaults.kind.since) }
+        for case .tenant in preconditions { format = max(format, Self.tenantPinFormat) }
         for operation in operations { format = max(format, operation.format) }
         return format
     }
@@ -99,6 +102,8 @@ package struct Transaction: Sendable, Equatable {
         case topology(UInt64)
         /// After the operations, the tenant's ``Topology/usage(_:of:)`` doesn't exceed the number.
         case atMost(UInt32, TenantSettings.Limit, tenant: String)
+        /// The tenant's ``TenantTotals/Totals/fingerprint`` is still this.
+        case tenant(String, fingerprint: UInt64)
     }
 
     /// A single step of a transaction. Large cases are indirect, so that the frequent `put` is cheap to copy.
@@ -190,6 +195,10 @@ extension Transaction {
             case .topology(let revision):
                 out.number(UInt8(2))
                 out.count(revision)
+            case .tenant(let name, let fingerprint):
+                out.number(UInt8(4))
+                out.text(name)
+                out.number(fingerprint)
             case .atMost(let most, let limit, let tenant):
                 out.number(UInt8(3))
                 out.number(most)
@@ -226,6 +235,7 @@ extension Transaction {
                     throw MalformedBytes("a limit that a later version wrote")
                 }
                 preconditions.append(.atMost(most, limit, tenant: try reader.text()))
+            case 4: preconditions.append(.tenant(try reader.text(), fingerprint: try reader.number()))
             case let code: throw MalformedBytes("a precondition of kind \(code), which a later version wrote")
             }
         }

@@ -73,7 +73,8 @@ extension Topology {
         let floating = Set(router.translation.floating.map(\.address))
         let addresses = Set(list.map(\.address))
         var ids: Set<String> = []
-        var taken: [IPAddress: [VirtualAddress]] = [:]
+        var taken: [IPAddress: [(id: String, ipProtocol: UInt8, ports: [PortRange])]] = [:]
+        var loops: [String: PoolMember?] = [:]
         for virtual in list {
             let name = "\(router.path) virtual address \(virtual.id)"
             func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
@@ -101,30 +102,29 @@ extension Topology {
                     problem("port 0 isn't valid", "begin at 1")
                 }
             }
-            let rivals = taken[virtual.address] ?? []
-            if let other = rivals.first(where: { $0.isAsked(likeOneOf: virtual) }) {
+            let ports = Array(virtual.ports)
+            let rival = taken[virtual.address]?.first { other in
+                other.ipProtocol == virtual.ipProtocol
+                    && ports.contains { own in other.ports.contains { own.first <= $0.last && $0.first <= own.last } }
+            }
+            if let other = rival {
                 problem("is asked by the same port as \(other.id)", "give each port to one of them")
             }
-            taken[virtual.address, default: []].append(virtual)
+            taken[virtual.address, default: []].append((virtual.id, virtual.ipProtocol, ports))
             guard let pool = pools[DevicePath(tenant: router.path.tenant, name: virtual.pool)] else {
                 problem(
                     "pool \(virtual.pool) does not exist",
                     "add the pool to tenant \(router.path.tenant), or name another")
                 continue
             }
-            if let member = pool.members.first(where: { addresses.contains($0.address) }) {
+            if loops[virtual.pool] == nil {
+                loops[virtual.pool] = .some(pool.members.first { addresses.contains($0.address) })
+            }
+            if case let member?? = loops[virtual.pool] {
                 problem(
                     "member \(member.name) of pool \(virtual.pool) is a virtual address itself",
                     "name the servers behind it")
             }
         }
-    }
-}
-
-extension VirtualAddress {
-    /// Whether one packet could match both VIPs.
-    fileprivate func isAsked(likeOneOf other: VirtualAddress) -> Bool {
-        ipProtocol == other.ipProtocol
-            && ports.contains { mine in other.ports.contains { mine.first <= $0.last && $0.first <= mine.last } }
     }
 }

@@ -12,6 +12,8 @@ extension Topology {
         }
         checkSpeaker(of: router, &found)
         let own = ports(of: router.path)
+        let index = PrefixIndex(own.flatMap { $0.addresses.prefix(Topology.addressesPerPort) }.map(\.network))
+        let overlaps = index.firstOverlaps
         var networks: [(Prefix, Port)] = []
         for port in own {
             for address in port.addresses.prefix(Topology.addressesPerPort) {
@@ -22,7 +24,8 @@ extension Topology {
                         port.path, "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
                         remedy: "use another network")
                 }
-                if let (other, holder) = networks.first(where: { $0.0.overlaps(address.network) }) {
+                if overlaps[networks.count] < networks.count {
+                    let (other, holder) = networks[overlaps[networks.count]]
                     let reason =
                         holder.path == port.path && other == address.network
                         ? nil : "\(address) overlaps \(holder.path) \(other)"
@@ -40,6 +43,11 @@ extension Topology {
                 found.add(port.path, "a router port has no address", remedy: "give it one, as in address: 10.0.0.1/24")
             }
         }
+        if router.routes.isEmpty { return }
+        let (paths, addresses) = (Set(own.map(\.path)), Set(own.flatMap(\.addresses).map(\.address)))
+        lazy var portRemedy = knownPorts(own)
+        lazy var known = networks.map { $0.0.description }.joined(separator: ", ")
+        lazy var gatewayRemedy = "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port"
         for route in router.routes {
             let name = "\(router.path) route to \(route.destination)"
             if let source = route.source, source.family != route.destination.family {
@@ -50,8 +58,8 @@ extension Topology {
             case .port(let path):
                 if path.isMonitor {
                     found.append(checksOnly(name, path))
-                } else if !own.contains(where: { $0.path == path }) {
-                    found.add(name, "\(path) is not a port of this router", remedy: knownPorts(own))
+                } else if !paths.contains(path) {
+                    found.add(name, "\(path) is not a port of this router", remedy: portRemedy)
                 }
             case .gateway(let gateway, let via):
                 if gateway.family != route.destination.family {
@@ -62,15 +70,14 @@ extension Topology {
                 {
                     found.append(checksOnly(name, via))
                 } else if let via {
-                    if !own.contains(where: { $0.path == via }) {
-                        found.add(name, "\(via) is not a port of this router", remedy: knownPorts(own))
+                    if !paths.contains(via) {
+                        found.add(name, "\(via) is not a port of this router", remedy: portRemedy)
                     }
-                } else if !networks.contains(where: { $0.0.contains(gateway) }) {
-                    let known = networks.map { $0.0.description }.joined(separator: ", ")
+                } else if index.first(containing: gateway) == nil {
                     found.add(
                         name, "via \(gateway) is in none of the router's networks",
-                        remedy: "use a neighbor in \(known.isEmpty ? "a network of a port" : known), or name the port")
-                } else if networks.contains(where: { $0.1.addresses.contains { $0.address == gateway } }) {
+                        remedy: gatewayRemedy)
+                } else if addresses.contains(gateway) {
                     found.add(
                         name, "via \(gateway) is the router's own address", remedy: "name the next router's address")
                 }

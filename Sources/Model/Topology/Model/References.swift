@@ -40,7 +40,10 @@ extension Topology {
         var found: [Problem] = []
         func check(_ condition: Condition, _ object: String, _ tenant: String) {
             for port in (condition.inPorts?.value ?? []).union(condition.outPorts?.value ?? []).sorted() {
-                guard let path = PortPath("\(tenant)/\(port)"), ports[path] == nil, known.ports[path] == nil else {
+                // Each suggestion compares the name with all ports.
+                guard found.count < Problem.maxReported, let path = PortPath("\(tenant)/\(port)"), ports[path] == nil,
+                    known.ports[path] == nil
+                else {
                     continue
                 }
                 let all = ports.keys.filter { $0.device.tenant == tenant }.map { "\($0.device.name)/\($0.name)" }

@@ -31,56 +31,37 @@ extension Topology {
 
     /// Checks for cycles and excessive depth in all chains of a tenant: one change may close a cycle through others.
     func checkJumps(of tenant: String, _ found: inout [Problem]) {
-        for chain in chains.values(of: tenant) { checkJumps(from: chain, &found) }
-    }
-
-    private func checkJumps(from chain: Chain, _ found: inout [Problem]) {
-        if let way = cycle(from: chain) {
-            found.add(
-                "chain \(chain.path)", "jumps back to itself: \(way.joined(separator: " -> "))",
-                remedy: "take one of these jumps away: a packet would go round for ever")
-        } else if let way = tooDeep(from: chain) {
-            found.add(
-                "chain \(chain.path)", "jumps more than \(Chain.depth) chains deep: \(way.joined(separator: " -> "))",
-                remedy: "let chains jump to fewer others")
-        }
-    }
-
-    private func targets(of chain: Chain) -> [Chain] {
-        var seen: Set<String> = []
-        return chain.rules.compactMap { rule in
-            guard case .jump(let name) = rule.action, seen.insert(name).inserted else { return nil }
-            return self.chain(name, of: chain.path.tenant)
-        }
-    }
-
-    /// A path of jumps that returns to the chain.
-    private func cycle(from chain: Chain) -> [String]? {
-        var seen: Set<DevicePath> = []
-        func walk(_ current: Chain, _ way: [String]) -> [String]? {
-            for next in targets(of: current) {
-                if next.path == chain.path { return way + [next.path.name] }
-                guard seen.insert(next.path).inserted else { continue }
-                if let found = walk(next, way + [next.path.name]) { return found }
+        let graph = JumpGraph(of: tenant, in: self)
+        func text(_ path: [Int]) -> String { path.map { graph.chains[$0].path.name }.joined(separator: " -> ") }
+        for number in graph.invalid.prefix(Problem.maxReported) {
+            let name = "chain \(graph.chains[number].path)"
+            if let path = graph.cycle(from: number) {
+                found.add(
+                    name, "jumps back to itself: \(text(path))",
+                    remedy: "take one of these jumps away: a packet would go round for ever")
+            } else if let path = graph.deepPath(from: number) {
+                found.add(
+                    name, "jumps more than \(Chain.depth) chains deep: \(text(path))",
+                    remedy: "let chains jump to fewer others")
             }
-            return nil
         }
-        return walk(chain, [chain.path.name])
     }
 
-    /// A path of jumps that is too deep. Cycles are reported separately.
-    private func tooDeep(from chain: Chain) -> [String]? {
-        var deepest: [DevicePath: Int] = [:]
-        func walk(_ current: Chain, _ way: [String]) -> [String]? {
-            if way.count > Chain.depth { return way }
-            if let known = deepest[current.path], known >= way.count { return nil }
-            deepest[current.path] = way.count
-            for next in targets(of: current) {
-                if let found = walk(next, way + [next.path.name]) { return found }
-            }
-            return nil
-        }
-        return walk(chain, [chain.path.name])
+    /// Conditions usually exclude each other, so this lies far above the rules that the simulator evaluates for one packet.
+    private static let maxExpandedRules = 10_000_000
+
+    /// Reports a chain whose jumps multiply beyond the limit, unless the tenant had a chain as large before. This is no check
+    /// of the Raft log, where released versions accept such chains.
+    package func expansionProblem(of tenant: String, since old: Topology) -> Problem? {
+        let graph = JumpGraph(of: tenant, in: self)
+        guard let (chain, size) = zip(graph.chains, graph.expandedSizes).max(by: { $0.1 < $1.1 }),
+            size > Double(Self.maxExpandedRules), graph.invalid.isEmpty,
+            size > JumpGraph(of: tenant, in: old).expandedSizes.max() ?? 0
+        else { return nil }
+        return Problem(
+            "chain \(chain.path)",
+            "a packet could visit more than \(Self.maxExpandedRules) rules by its jumps, which is the limit",
+            remedy: "jump to each chain from fewer rules")
     }
 
     func check(_ condition: Condition, _ name: String, _ tenant: String, _ found: inout [Problem]) {

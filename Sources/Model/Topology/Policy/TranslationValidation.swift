@@ -4,6 +4,7 @@ import Wire
 /// Validation of a router's translations.
 extension Topology {
     func checkTranslation(of router: Router, _ found: inout [Problem]) {
+        if let problem = router.oversizeProblem { return found.append(problem) }
         let translation = router.translation
         if translation.rules.count > Translation.rulesPerRouter {
             found.add(
@@ -110,7 +111,13 @@ extension Topology {
                 router.path, "has \(list.count) floating addresses, \(Translation.floatingPerRouter) at most",
                 remedy: "spread the machines over several routers")
         }
+        if list.isEmpty { return }
         let own = ports(of: router.path)
+        let networks = own.flatMap { port in port.addresses.map { (address: $0, port: port) } }
+        let index = PrefixIndex(networks.map(\.address.network))
+        let holders = Dictionary(networks.map { ($0.address.address, $0.port) }) { first, _ in first }
+        let names = Set(own.map(\.path.name))
+        lazy var portRemedy = "name one of: \(names.sorted().joined(separator: ", "))"
         var addresses: Set<IPAddress> = []
         var targets: Set<FloatingAddress> = []
         for floating in list {
@@ -125,15 +132,15 @@ extension Topology {
             for address in [floating.address, floating.target] where !isHost(address) {
                 problem("\(address) isn't a valid machine address", "name addresses that machines can have")
             }
-            if let holder = own.first(where: { $0.addresses.contains { $0.address == floating.address } }) {
+            if let holder = holders[floating.address] {
                 problem("is the router's own, of port \(holder.path)", "use another, or a dnat rule")
             }
-            let near = own.first { $0.addresses.contains { $0.network.contains(floating.address) } }
+            let near = index.first(containing: floating.address).map { networks[$0].port }
             if let port = floating.port {
-                if !own.contains(where: { $0.path.name == port }) {
+                if !names.contains(port) {
                     problem(
                         "port \(port) does not exist",
-                        "name one of: \(own.map(\.path.name).sorted().joined(separator: ", "))")
+                        portRemedy)
                 }
             } else if near == nil {
                 problem(
@@ -145,12 +152,46 @@ extension Topology {
             if !targets.insert(seen).inserted {
                 problem("\(floating.target) has another floating address there", "give each machine one for each port")
             }
-            for rule in router.translation.rules {
-                guard case .source(let target) = rule.action, target.first <= floating.address,
-                    floating.address <= target.last, target.first.family == floating.address.family
-                else { continue }
-                problem("nat rule \(rule.id) translates sources to it", "take it out of \(target), or drop it here")
+        }
+        checkSourceTargets(of: router, &found)
+    }
+
+    /// Every rule may cover every floating IP. So this goes in the order of the report, and ends when that is full.
+    private func checkSourceTargets(of router: Router, _ found: inout [Problem]) {
+        let targets = router.translation.rules.compactMap { rule in
+            if case .source(let target) = rule.action { (id: rule.id, target: target) } else { nil }
+        }
+        if targets.isEmpty { return }
+        let full = found.count + Problem.maxReported
+        let copies = Dictionary(grouping: router.translation.floating.map(\.address), by: \.description)
+        for (text, addresses) in copies.sorted(by: { $0.key < $1.key }) where found.count < full {
+            for address in addresses.prefix(Problem.maxReported) {
+                for (id, target) in targets
+                where target.first <= address && address <= target.last && target.first.family == address.family {
+                    found.add(
+                        "\(router.path) floating address \(text)", "nat rule \(id) translates sources to it",
+                        remedy: "take it out of \(target), or drop it here")
+                }
             }
+        }
+    }
+}
+
+extension Router {
+    /// Reports a list that is too far over its limit to compare its items. Released versions word that refusal differently, so
+    /// it must happen before the Raft log.
+    package var oversizeProblem: Problem? {
+        let lists = [
+            ("nat rules", translation.rules.count, Translation.rulesPerRouter),
+            ("floating IPs", translation.floating.count, Translation.floatingPerRouter),
+            ("VIPs", translation.virtual.count, VirtualAddress.perRouter),
+            (
+                "port ranges in one VIP", translation.virtual.map(\.ports.count).max() ?? 0,
+                VirtualAddress.rangesPerAddress
+            ),
+        ]
+        return lists.first { $0.1 > 2 * $0.2 }.map {
+            Problem(path, "has \($1) \($0), \($2) at most", remedy: "use fewer, or several routers")
         }
     }
 }

@@ -9,8 +9,10 @@ extension Topology {
                 bridge.path, "has \(bridge.dhcp.count) networks with DHCP, \(DHCPSubnet.perBridge) at most",
                 remedy: "draw another bridge")
         }
+        let overlaps = PrefixIndex(bridge.dhcp.map(\.subnet)).firstOverlaps
         for (place, subnet) in bridge.dhcp.enumerated() {
-            if let other = bridge.dhcp[..<place].first(where: { $0.subnet.overlaps(subnet.subnet) }) {
+            if overlaps[place] < place {
+                let other = bridge.dhcp[overlaps[place]]
                 found.add(
                     "\(bridge.path) dhcp \(subnet.subnet)", "overlaps \(other.subnet)", remedy: "give each network once"
                 )
@@ -60,7 +62,7 @@ extension Topology {
         if let server = subnet.server { checkOwn(server, "server") }
         if let router = subnet.router { checkOwn(router, "router") }
         var total = 0
-        for (place, range) in subnet.ranges.enumerated() {
+        for (range, overlaps) in zip(subnet.ranges, subnet.ranges.overlapsEarlier) {
             checkOwn(range.first, "the range's start")
             checkOwn(range.last, "the range's end")
             if family == .ipv6, range.first.high != range.last.high {
@@ -68,7 +70,7 @@ extension Topology {
             } else if range.count == 0 {
                 problem("range \(range) ends before it begins", "write \(range.last)-\(range.first)")
             }
-            if subnet.ranges[..<place].contains(where: { $0.first <= range.last && range.first <= $0.last }) {
+            if overlaps {
                 problem("range \(range) overlaps another", "name each address once")
             }
             total += range.count
