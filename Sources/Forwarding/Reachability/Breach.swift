@@ -28,6 +28,22 @@ extension Topology {
         }
         if claims.isEmpty { return [] }
         let region = Region(Region.devices(around: devices(of: tenant), in: [self]), of: self)
+        let spare = budget.copy()
+        let results = test(claims, of: tenant, in: region, budget: budget)
+        guard budget.isSpent, case let own = region.withoutNeighbors(of: tenant), own.devices != region.devices else {
+            return results.compactMap(\.self)
+        }
+        // A large neighbor must not switch off the tenant's expectations. A path that exists without it exists with it, too.
+        return zip(claims, zip(results, test(claims, of: tenant, in: own, budget: spare))).compactMap { claim, pair in
+            let (whole, alone) = pair
+            guard whole?.isCertain == false, alone?.isCertain != false else { return whole }
+            let hasPath = (alone == nil) == claim.reaches
+            return hasPath || claim.reaches && claim.from.tenant != nil && claim.to.tenant != nil ? alone : whole
+        }
+    }
+
+    /// The result for each claim; `nil` if it holds.
+    private func test(_ claims: [Claim], of tenant: String, in region: Region, budget: Budget) -> [Breach?] {
         guard budget.take(region.weight) else {
             return claims.map {
                 Breach(
@@ -37,7 +53,7 @@ extension Topology {
         }
         let search = Search(
             region, Partition([region], parties: claims.flatMap { [$0.from, $0.to] }), tenant: tenant, budget: budget)
-        return claims.compactMap { claim in
+        return claims.map { claim in
             func breach(_ evidence: String, isCertain: Bool) -> Breach {
                 Breach(tenant: tenant, expectation: claim.text, evidence: evidence, isCertain: isCertain)
             }

@@ -26,7 +26,13 @@ package struct ReachAnswer: Codable, Sendable {
         var found: Set<Gap> = []
         for devices in Region.split(topology.devices(of: from.tenant ?? to.tenant ?? tenant), in: [topology])
         where !budget.isSpent {
-            let region = Region(devices, of: topology)
+            var region = Region(devices, of: topology)
+            if let own = tenant ?? from.tenant ?? to.tenant, !budget.affords(region.weight) {
+                region = region.withoutNeighbors(of: own)
+                if region.devices != devices {
+                    found.insert(Gap(text: "paths through other tenants weren't tried, because these are too large"))
+                }
+            }
             guard budget.take(region.weight) else { break }
             let search = Search(region, Partition([region], parties: [from, to]), tenant: tenant, budget: budget)
             items += search.openings(search.ways(from: from, to: to), for: viewer)

@@ -37,9 +37,11 @@ extension Region {
         return model.withOutside(on: Self.host)
     }
 
-    /// Whether a link leads to a device that the topology lacks, as that of a single manifest may.
+    /// Whether a link leads to a device that the region lacks, as that of a single manifest may.
     func dangles(_ port: Port) -> Bool {
-        port.peer.map { whole.bridges[$0.device] == nil && whole.routers[$0.device] == nil } ?? false
+        port.peer.map {
+            !devices.contains($0.device) || whole.bridges[$0.device] == nil && whole.routers[$0.device] == nil
+        } ?? false
     }
 
     private func plain(_ port: Port, interface: String) -> Port {

@@ -5,6 +5,7 @@ import Wire
 /// Devices that links connect, as one topology has them. No packet leaves a region, except to the outside.
 struct Region {
     let whole: Topology
+    let devices: Set<DevicePath>
     let routers: [Router]
     let bridges: [Bridge]
     let tenants: Set<String>
@@ -43,6 +44,7 @@ struct Region {
 
     init(_ devices: Set<DevicePath>, of topology: Topology) {
         whole = topology
+        self.devices = devices
         routers = devices.sorted().compactMap { topology.routers[$0] }
         bridges = devices.sorted().compactMap { topology.bridges[$0] }
         tenants = Set(devices.map(\.tenant))
@@ -61,6 +63,12 @@ struct Region {
                 }
             }
         }
+    }
+
+    /// The part that belongs to a tenant and to those it is directly linked to, such as its provider. Other links dangle.
+    func withoutNeighbors(of tenant: String) -> Region {
+        let linked = Set(fixtures.filter { $0.path.device.tenant == tenant }.compactMap(\.peer?.device.tenant))
+        return Region(devices.filter { $0.tenant == tenant || linked.contains($0.tenant) }, of: whole)
     }
 
     /// Whether a port has no machine, and reserves an address for others. See `Neighbor.isShared`.

@@ -11,7 +11,7 @@ import Store
 import Topology
 import Wire
 
-/// On the leader: raises an alarm for each expectation that doesn't hold with the hosts, members and routes that work now.
+/// On the leader: raises an alarm for each expectation that doesn't hold, or can't be decided, with the hosts, members and routes that work now.
 struct ExpectationController: NodeService, Reconciler {
     let replica: Replica
     let threads: ReportThreads
@@ -39,12 +39,14 @@ struct ExpectationController: NodeService, Reconciler {
         var alarms: [Alarm] = []
         for tenant in tenants.sorted() {
             try Task.checkCancellation()
-            let breaches = try await threads.run(on: .shared) {
-                working?.breaches(of: tenant).filter(\.isCertain) ?? []
+            let breaches = try await threads.run(on: .shared, for: Topology.cluster) {
+                working?.breaches(of: tenant).sorted { $0.isCertain && !$1.isCertain } ?? []
             }
             let remedy = "fix failed hosts and pool members first; selvage history --all shows what was changed"
             alarms += breaches.prefix(Self.maxAlarmsPerTenant).map {
-                Alarm(.expectation, about: $0.subject, $0.text, remedy: remedy)
+                Alarm(
+                    .expectation, about: $0.subject, $0.text,
+                    remedy: $0.isCertain ? remedy : "it isn't fully enforced: name fewer ports in it, or remove it")
             }
         }
         tested = working
