@@ -117,16 +117,31 @@ struct ChangeEndpoints {
         }
     }
 
+    /// Counting takes a fraction of the time that reading and validating would.
+    private static func refuseTooManyObjects(in root: Value, by tenant: String, _ topology: Topology) throws(APIError) {
+        guard let limit = topology.limit(.objectsPerChange, of: tenant) else { return }
+        let sections = (root["tenants"]?.members ?? []).flatMap(\.value.members)
+        let objects = sections.flatMap(\.value.members).filter(\.value.isObject)
+        let count = objects.reduce(0) { $0 + 1 + ($1.value["ports"]?.members.count ?? 0) }
+        guard count > limit, case let new = count - topology.keys.count(where: { $0.tenant == tenant }), new > limit
+        else { return }
+        throw .overLimit(.objectsPerChange, of: tenant, new, limit, "split the change")
+    }
+
     private static func plan(_ text: String, _ call: Call, _ state: ClusterState, _ keep: Bool) throws -> (
         Plan, note: String?
     ) {
         let isLab = try call.flag("lab")
         let file = call.query["file"] ?? "manifest"
+        let parsed = try? YAMLReader.parse(text, file: file)
+        if let parsed, let tenant = call.caller.tenant {
+            try refuseTooManyObjects(in: parsed, by: tenant, state.topology)
+        }
         let manifest: Manifest
         do throws(ManifestError) {
             manifest = try ManifestReader.read(
                 text, file: file, known: state.topology, includesLab: isLab, deletes: !keep && !isLab,
-                author: call.caller.tenant)
+                author: call.caller.tenant, parsed: parsed)
         } catch {
             throw APIError(
                 422, "invalid", "Invalid manifest", "\(error)",

@@ -185,6 +185,8 @@ private final class AcceptedRequest: PendingRequest {
 
     var owner: String? { call.caller.role == nil ? nil : call.caller.name }
 
+    var share: String? { call.caller.role == .operator ? nil : call.caller.role?.description }
+
     var tooLarge: Reply {
         let limit = route.endpoint.body?.type == "application/yaml" ? ManifestLimits.bytes : bodyLimit
         return .error(
@@ -211,6 +213,7 @@ private final class AcceptedRequest: PendingRequest {
 
     private func handle(_ body: ByteBuffer) async -> Reply {
         do {
+            try Task.checkCancellation()
             let reply = try await route.endpoint.handle(try completed(with: body))
             // Foreign protocols make their own errors.
             if reply.status >= 400 {

@@ -26,15 +26,16 @@ package struct ManifestReader {
     ///   - deletes: whether the manifest's tenants lose their other objects. An empty section that would delete some is refused.
     ///   - author: the only tenant whose objects errors may name; `nil`: all.
     ///   - assumesCluster: whether hosts and other tenants' objects count as existing, for checks without a cluster.
+    ///   - parsed: the text as YAML, if the caller has it already.
     package static func read(
         _ text: String, file: String, known: Topology = Topology(), includesLab: Bool = true, isBounded: Bool = true,
-        deletes: Bool = false, author: String? = nil, assumesCluster: Bool = false
+        deletes: Bool = false, author: String? = nil, assumesCluster: Bool = false, parsed: Value? = nil
     ) throws(ManifestError) -> Manifest {
         let known = author.map(known.view) ?? known
         var reader = ManifestReader()
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
-        let root = try YAMLReader.parse(text, file: file, isBounded: isBounded)
+        let root = if let parsed { parsed } else { try YAMLReader.parse(text, file: file, isBounded: isBounded) }
         // A lab has only the tenants of its manifest.
         let cluster = includesLab && root["lab"] != nil ? Topology() : assumesCluster ? nil : known
         reader.surroundings = Surroundings(of: Set(root["tenants"]?.members.map(\.key) ?? []), in: cluster)

@@ -55,6 +55,10 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var isStreaming = false
     private var isChunked = false
     private var hasResponded = false
+    /// Whether the current request changes nothing, and so ends with its client.
+    private var isRead = false
+    /// Some clients close their sending side right after the request. One that does so later has left.
+    private static let halfCloseTime = TimeAmount.milliseconds(250)
     /// Input that arrived behind the request in progress. The socket isn't read meanwhile, which limits it.
     private var later = CircularBuffer<Input>(initialCapacity: 1)
     private var isTakingLater = false
@@ -91,9 +95,10 @@ final class HTTPConnection: ChannelDuplexHandler {
     private var isAnswering: Bool { if case .answering = state { true } else { false } }
 
     private func receive(_ input: Input, _ context: ChannelHandlerContext) {
-        lastActive = context.eventLoop.now
-        if case .closed = input, isAnswering, later.isEmpty {
+        let silence = context.eventLoop.now - exchange(&lastActive, with: context.eventLoop.now)
+        if case .closed = input, case .answering(let task) = state, later.isEmpty {
             isLast = true
+            if isRead, !isStreaming, silence > Self.halfCloseTime { task?.cancel() }
         } else if isAnswering || !later.isEmpty {
             later.append(input)
         } else {
@@ -144,6 +149,7 @@ final class HTTPConnection: ChannelDuplexHandler {
 
     private func begin(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) {
         self.head = Framing(head)
+        isRead = head.method == .GET || head.method == .HEAD
         body = ByteBuffer()
         let request: any PendingRequest
         switch gate.admit(head) {
@@ -187,8 +193,8 @@ final class HTTPConnection: ChannelDuplexHandler {
         let executor: ThreadExecutor?
         switch request.effort(bytes: body.readableBytes) {
         case .brief: executor = self.executor
-        case .usual: executor = nil
-        case .long: executor = .bulk
+        case .usual: executor = request.share.flatMap { .shared(by: $0, isLong: false) }
+        case .long: executor = request.share.flatMap { .shared(by: $0, isLong: true) } ?? .bulk
         case .endless: executor = .watchers
         }
         state = .answering(
@@ -336,7 +342,7 @@ final class HTTPConnection: ChannelDuplexHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        if case .answering(let task) = state, isStreaming { task?.cancel() }
+        if case .answering(let task) = state, isStreaming || isRead { task?.cancel() }
         later.removeAll()
         context.fireChannelInactive()
     }

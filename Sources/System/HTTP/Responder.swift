@@ -36,9 +36,15 @@ package protocol PendingRequest: AnyObject, Sendable {
     var owner: String? { get }
     /// Maximum size of the body, in bytes.
     var bodyLimit: Int { get }
+    /// Requests with different shares take turns. Those without a share wait for none of them.
+    var share: String? { get }
     var tooLarge: Reply { get }
     func effort(bytes: Int) -> Effort
     func answer(_ body: ByteBuffer) async -> Reply
+}
+
+extension PendingRequest {
+    package var share: String? { nil }
 }
 
 /// The computing that a request takes. It decides which thread answers.

@@ -8,6 +8,14 @@ final class ThreadExecutor: TaskExecutor {
     static let bulk = try? ThreadExecutor(SerialThread("sel-bulk").add)
     static let watchers = try? ThreadExecutor(SerialThread("sel-watch").add)
 
+    private static let sharedBulk = try? FairThread("sel-shared-bulk")
+    private static let sharedUsual = try? FairThread("sel-tenants")
+
+    /// An executor on which callers take turns, apart from operators.
+    static func shared(by owner: String, isLong: Bool) -> ThreadExecutor? {
+        (isLong ? sharedBulk : sharedUsual).map { thread in ThreadExecutor { thread.add(for: owner, $0) } }
+    }
+
     private let run: @Sendable (@escaping @Sendable () -> Void) -> Void
 
     init(_ run: @escaping @Sendable (@escaping @Sendable () -> Void) -> Void) { self.run = run }

@@ -24,7 +24,7 @@ package final class ReportThreads: Sendable {
     /// Searches of one tenant, or of all viewers.
     private static let mostOfRole = 16
 
-    private let threads: [Lane: SerialThread]
+    private let threads: [Lane: FairThread]
     private struct Load {
         var questions: [Lane: Int] = [:]
         var searches: [AccessRole?: Int] = [:]
@@ -34,15 +34,16 @@ package final class ReportThreads: Sendable {
     private let load = Mutex(Load())
 
     package init() throws {
-        threads = Dictionary(uniqueKeysWithValues: try Lane.allCases.map { ($0, try SerialThread("sel-\($0)")) })
+        threads = Dictionary(uniqueKeysWithValues: try Lane.allCases.map { ($0, try FairThread("sel-\($0)")) })
     }
 
     /// Questions that were refused because their lane was full.
     package var refused: UInt64 { load.withLock { $0.refused } }
 
+    /// - Parameter owner: see ``FairThread``.
     /// - Throws: ``StoreRefusal`` if the lane is full or closed, or the error of `job`.
     package func run<Value: Sendable>(
-        on lane: Lane, _ job: @escaping @Sendable () throws -> Value
+        on lane: Lane, for owner: String? = nil, _ job: @escaping @Sendable () throws -> Value
     ) async throws -> Value {
         let isAdmitted = load.withLock { load in
             guard load.questions[lane, default: 0] < Self.mostInLane else {
@@ -54,7 +55,7 @@ package final class ReportThreads: Sendable {
         }
         guard isAdmitted, let thread = threads[lane] else { throw StoreRefusal.busy }
         defer { load.withLock { $0.questions[lane, default: 0] -= 1 } }
-        return try await thread.run { [self] in
+        return try await thread.run(for: owner) { [self] in
             if load.withLock({ $0.isClosed }) { throw StoreRefusal.stopped("it is shutting down") }
             return try job()
         }
@@ -73,12 +74,12 @@ package final class ReportThreads: Sendable {
         }
         defer { load.withLock { $0.searches[role] = $0.searches[role].flatMap { $0 > 1 ? $0 - 1 : nil } } }
         guard count <= Self.mostOfRole else { throw StoreRefusal.busy }
-        return try await run(on: lane ?? .shared, job)
+        return try await run(on: lane ?? .shared, for: role?.description ?? "", job)
     }
 
     /// Refuses all questions that haven't begun, and waits for the others. Call it before the packet threads end.
     package func close() async {
         load.withLock { $0.isClosed = true }
-        for thread in threads.values { try? await thread.run {} }
+        for thread in threads.values { try? await thread.run(for: nil) {} }
     }
 }
