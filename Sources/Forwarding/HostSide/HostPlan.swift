@@ -132,7 +132,8 @@ package struct HostPlan: Sendable {
         let targets = Transit.families.compactMap { family in usable.first { $0.family == family } }
         if entrance.isLocal { localTargets[mark, default: []].formUnion(targets) }
         let inside = wishes.ways.first { $0.bound == entrance.pair }?.inside ?? []
-        let isRouted = inside.contains { targets.contains(where: $0.contains) }
+        // Any other address would lead back out, to a server that then sees the host as its client.
+        let routed = targets.filter { target in entrance.machine == nil || inside.contains { $0.contains(target) } }
         let others = taken.filter { $0.owner != entrance.owner }
         for item in entrance.ports {
             func fallShort(_ reason: String, _ remedy: String, isRefusal: Bool = true) {
@@ -149,7 +150,7 @@ package struct HostPlan: Sendable {
                 let machine = entrance.machine?.description ?? "the machine"
                 fallShort(
                     "\(machine) doesn't exist or has no usable address", "start it, or give it one", isRefusal: false)
-            } else if let machine = entrance.machine, !isRouted {
+            } else if let machine = entrance.machine, routed.isEmpty {
                 fallShort("the router has no route to \(machine)", "link it to that bridge", isRefusal: false)
             } else if let address = item.address, !address.isUnspecified {
                 if !targets.contains(where: { $0.family == address.family }) {
@@ -164,7 +165,7 @@ package struct HostPlan: Sendable {
             if let port = servers.filter({ item.count == 1 || !$0.mayBeClient }).map(\.port).min() {
                 fallShort("port \(port) is already in use on the host", "publish another")
             }
-            for target in targets where item.address?.family ?? target.family == target.family {
+            for target in routed where item.address?.family ?? target.family == target.family {
                 var forward = PortForward(
                     ipProtocol: item.transport.number,
                     address: item.address?.isUnspecified == true ? nil : item.address,

@@ -6,7 +6,9 @@ import Topology
 
 extension Draft {
     /// Plans the inverse of a revision, and ends its trial.
-    package mutating func undo(_ revision: UInt64, for call: Call) throws -> [ObjectChange] {
+    ///
+    /// - Parameter part: undoes only the objects of this tenant, or those of operators for an empty name. The trial stays.
+    package mutating func undo(_ revision: UInt64, part: String? = nil, for call: Call) throws -> [ObjectChange] {
         let name = "revision \(revision)"
         let all = try state.changeLog[revision]?.changes() ?? []
         guard let record = state.changeLog[revision],
@@ -28,7 +30,9 @@ extension Draft {
         else {
             throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
         }
-        let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }
+        let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }.filter {
+            part == nil || part == $0.key.tenant ?? ""
+        }
         let inverses = own.map { $0.inverse(in: topology) }
         let collisions = zip(own, inverses).filter { $1 == nil }.prefix(20).map { change, _ in
             Problem(
@@ -42,6 +46,7 @@ extension Draft {
         isUndo = true
         for change in changes where change.after == nil { delete(change.key, cascade: false, for: call.caller) }
         for case let object? in changes.map(\.after) { put(object) }
+        if part != nil { return changes }
         if !changes.isEmpty || state.trials[revision] != nil { add(.undoes(revision)) }
         if state.trials[revision] != nil { add(.endTrial(revision)) }
         return changes
@@ -53,8 +58,16 @@ extension ReplicatedNode {
     package func takeBack(_ revision: UInt64, _ trial: Trial) async throws {
         let caller = Caller(.cluster, role: trial.tenant.map(AccessRole.tenant) ?? .operator)
         let call = Call(caller: caller, path: .none, query: [:], body: ByteBuffer())
-        _ = try await write(for: call) { draft in
-            if draft.state.trials[revision] != nil { _ = try draft.undo(revision, for: call) }
+        func undo(part: String?) async throws {
+            _ = try await write(for: call) { draft in
+                if draft.state.trials[revision] != nil { _ = try draft.undo(revision, part: part, for: call) }
+            }
+        }
+        do { try await undo(part: nil) } catch let conflict as APIError {
+            // One tenant's later change must not keep the others' objects.
+            let parts = Set(try replica.state.changeLog[revision]?.changes().map { $0.key.tenant ?? "" } ?? [])
+            for part in parts.sorted() where parts.count > 1 && !Task.isCancelled { try? await undo(part: part) }
+            throw conflict
         }
     }
 }

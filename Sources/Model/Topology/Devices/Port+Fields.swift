@@ -127,7 +127,7 @@ extension Port: ObjectType {
             "uuid", .optional(.uuid), "Bridges: `interfaceid` by which libvirt names the port", get: \.uuid,
             set: { $0.uuid = $1 }
         )
-        .only(if: \.isOfBridge).changed(by: .operatorsSet).since(4),
+        .only(if: \.isOfBridge).changed(by: .operators).since(4),
         Field(
             "next", .optional(.record()), "Interface of another host that takes over with its first frame",
             get: \.next, set: { $0.next = $1 }
