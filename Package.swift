@@ -276,8 +276,8 @@ let testTools: [Target] = [
     .executableTarget(
         name: "selvage-sim",
         dependencies: [
-            "ClusterSimulation", "Consensus", "Encryption", "Fabric", "FlowState", "FlowTables", "Linux", "Simulation",
-            "TestSupport", "Topology", "Wire", argumentParser,
+            "ClusterSimulation", "Consensus", "Encryption", "Fabric", "Fields", "FlowState", "FlowTables", "Linux",
+            "Manifest", "Reachability", "Simulation", "TestSupport", "Topology", "Wire", argumentParser,
         ],
         path: "Tests/Simulation/SimCommand", swiftSettings: strict, linkerSettings: alone),
     .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),

@@ -24,7 +24,8 @@ struct SimCommand: AsyncParsableCommand {
     @Option(help: "With --flows: how many hosts each cluster has; the seed says, unless given.") var hosts: Int?
     @Option(help: "Simulate packets instead, for Tests/System/Floors: bridge, routers or stateful.")
     var packets: PacketRun.Kind?
-    @Option(help: "With --packets: how many.") var count = 1000
+    @Option(help: "With --packets or --grow: how many.") var count = 1000
+    @OptionGroup var growth: GrowthRun
     @Option(help: "How many lives.") var seeds: UInt64 = 1000
     @Option(help: "The first seed.") var from: UInt64 = 1
     @Option(help: "Lives at a time.") var threads = 2
@@ -77,6 +78,7 @@ struct SimCommand: AsyncParsableCommand {
             var arguments = CommandLine.arguments.map { strdup($0) } + [nil]
             execv("/proc/self/exe", &arguments)
         }
+        if let file = growth.grow { return try growth.run(file, size: count) }
         if let packets { return try PacketRun(kind: packets, count: count).run() }
         if scale {
             try Scale(hosts: hosts ?? 1000, rate: rate, seconds: seconds, loss: loss, connections: connections).run()

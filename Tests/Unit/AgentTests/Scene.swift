@@ -47,7 +47,11 @@ final class Scene {
 
     private final class ManualClock: Sendable {
         let now = Atomic(monotonicNanoseconds())
+        let step = Atomic<UInt64>(0)
     }
+
+    /// Lets time pass whenever the thread reads the clock, so that its slices end.
+    func tick(by nanoseconds: UInt64) { clock.step.store(nanoseconds, ordering: .relaxed) }
 
     private final class Mailbox: Sendable {
         let messages = Mutex<[PacketThread.Message]>([])
@@ -79,7 +83,8 @@ final class Scene {
         for peer in [PeerID(2), PeerID(3)] { replication.receive(word.bytes, from: peer, now: start) }
         thread = PacketThread(
             index: 0, epoch: Scene.epoch(topology, isReplicated ? replication : nil), state: state,
-            installsStanding: installsStanding, clock: { [clock] in clock.now.load(ordering: .relaxed) },
+            installsStanding: installsStanding,
+            clock: { [clock] in clock.now.add(clock.step.load(ordering: .relaxed), ordering: .relaxed).newValue },
             broadcast: { message in posted.messages.withLock { $0.append(message) } },
             forwardQuestion: { [questions] in
                 if case .name(let question) = $0 { questions.list.withLock { $0.append(question) } }

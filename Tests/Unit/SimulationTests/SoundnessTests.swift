@@ -262,6 +262,69 @@ import Wire
         return (topology, "\(kind) \(path)")
     }
 
+    /// Ports come, go and take over each other's addresses. Their tags are the narrowest, so a missing one shows here.
+    @Test func `a flow that a workload port concerns has a tag of that port`() throws {
+        let seed = SeededRandom.seed
+        var random = SeededRandom(seed: seed)
+        func oneIn(_ count: Int) -> Bool { Int.random(in: 0..<count, using: &random) == 0 }
+        func mac() -> MACAddress { MACAddress(bits: 0x0e00_0000_0000 + UInt64.random(in: 1...6, using: &random)) }
+        func ip(on bridge: String) -> IPAddress {
+            address("10.0.\(bridge == "c" ? 2 : 1).\(Int.random(in: 11...15, using: &random))")
+        }
+        var old = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
+            tenants:
+              t:
+                securityGroups: { g: { in: [{ group: g }], out: [{ group: g }] }, open: { in: [{}] } }
+                bridges: { a: { subnet: 10.0.1.0/24 }, b: { links: [{ bridge: a }] }, c: { subnet: 10.0.2.0/24 } }
+                routers: { gw: { links: [{ bridge: a }, { bridge: c }] } }
+            """)
+        let gateways = old.ports(of: DevicePath(tenant: "t", name: "gw")).map(\.mac)
+        var (concerned, spared) = (0, 0)
+        for round in 0..<scaled(3000) {
+            let number = Int.random(in: 0..<7, using: &random)
+            let bridge = ["a", "a", "a", "a", "b", "c", "c"][number]
+            var port = Port(path: try #require(PortPath("t/\(bridge)/p\(number)")), kind: .bridge)
+            (port.mac, port.tunnelKey) = (mac(), 0x5000 + UInt32(number))
+            port.addresses = [InterfaceAddress(ip(on: bridge), length: 24)]
+            if !oneIn(6) { port.attachment = .exterior(host: oneIn(3) ? "h2" : "h1", interface: "tap\(number)") }
+            if oneIn(2) { port.security = [oneIn(2) ? "g" : "open"] }
+            if oneIn(12) { port.vlan = .access(7) }
+            var new = old
+            new.ports[port.path] = oneIn(5) ? nil : port
+            guard new.problems().isEmpty else { continue }
+            let tags = TopologyDifference(from: old, to: new).tags(from: old, to: new)
+            let (before, after) = (
+                TestHost(topology: old, state: TableState()), TestHost(topology: new, state: TableState())
+            )
+            for index in before.fabric.localPorts {
+                let path = before.fabric.path(index)
+                guard let sender = old.ports[path], let later = after.fabric.port(path) else { continue }
+                for _ in 0..<12 {
+                    var key = FlowKey()
+                    (key.etherType, key.ipProtocol, key.ipTTL, key.destinationPort) = (
+                        EtherType.ipv4, IPProtocol.udp, 64, 9
+                    )
+                    key.etherSource = oneIn(6) ? mac() : sender.mac
+                    key.etherDestination = oneIn(3) ? gateways[oneIn(2) ? 0 : 1] : mac()
+                    key.ipSourceWords = ((oneIn(4) ? ip(on: "a") : sender.addresses[0].address).high, 0)
+                    key.ipDestinationWords = (ip(on: oneIn(3) ? "c" : "a").high, 0)
+                    let (was, now) = (before.decide(key, at: index), after.decide(key, at: later))
+                    guard was.isCacheable else { continue }
+                    let isSame =
+                        effect(was, key, before) == effect(now, key, after) && was.learned.count == now.learned.count
+                    if !isSame { concerned += 1 }
+                    guard tags.isDisjoint(with: was.tags) else { continue }
+                    spared += 1
+                    try #require(isSame, "seed \(seed) round \(round): \(port.path), \(was.mask.describe(key))")
+                }
+            }
+            old = new
+        }
+        #expect(concerned > scaled(300) && spared > scaled(3000))
+    }
+
     @Test func `a flow that a change concerns has a tag of the change`() throws {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)

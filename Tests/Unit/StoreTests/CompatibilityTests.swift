@@ -196,7 +196,23 @@ import Wire
         }
     }
 
-    private static func entries(_ version: String) -> [Entry] {
+    /// A pinned tenant. The stored command also fixes how the fingerprint is computed.
+    private static var commandsOfFormat10: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.5.0", format: 10)
+        let tenant = NeutronResource.tenant
+        let fingerprint = (try? applied(entries(9)))?.tenants[tenant].fingerprint ?? 0
+        let bridge = Bridge(path: DevicePath(tenant: tenant, name: "pinned"))
+        return [
+            Transaction(time: 2100, operations: [.putNode(node), .setFormat(10)]),
+            Transaction(
+                time: 2100, preconditions: [.tenant(tenant, fingerprint: fingerprint)],
+                operations: [.put(TopologyObject(bridge))]),
+        ]
+    }
+
+    private static func entries(_ version: Int) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
             Entry(
@@ -207,8 +223,8 @@ import Wire
                         outgoing: [NodeID(1)]))),
         ]
         let formats = [
-            ("1", commands), ("5", commandsOfFormat5), ("6", commandsOfFormat6), ("7", commandsOfFormat7),
-            ("8", commandsOfFormat8), ("9", commandsOfFormat9),
+            (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
+            (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -235,7 +251,7 @@ import Wire
     private static let owner = PeerIdentity(cluster: "c1", node: NodeID(1))
 
     /// Writes what is not there yet, when asked to.
-    private static func writeFixtures(_ version: String) throws {
+    private static func writeFixtures(_ version: Int) throws {
         let log = "\(directory)/log-\(version).db"
         guard !FileManager.default.fileExists(atPath: log) else { return }
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -248,11 +264,11 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: ["1", "5", "6", "7", "8", "9"])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10])
     func `the log and the snapshot of a version are read, and make the same state`(
-        _ version: String
+        _ version: Int
     ) throws {
-        if let wanted = ProcessInfo.processInfo.environment["SELVAGE_WRITE_FIXTURES"], wanted == version {
+        if let wanted = ProcessInfo.processInfo.environment["SELVAGE_WRITE_FIXTURES"], Int(wanted) == version {
             try Self.writeFixtures(version)
         }
         let directory = temporaryDirectory()
@@ -268,11 +284,12 @@ import Wire
         #expect(
             read.changeLog.revisions.map { read.changeLog[$0] } == state.changeLog.revisions.map { state.changeLog[$0] }
         )
-        #expect(read.trials == state.trials && read.keys == state.keys && (version < "8") == read.trials.isEmpty)
+        #expect(read.tenants == state.tenants)
+        #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: ["1", "5", "6", "7", "8", "9"]) func `this version still writes what earlier ones wrote`(
-        _ version: String
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10]) func `this version still writes what earlier ones wrote`(
+        _ version: Int
     )
         throws
     {

@@ -46,6 +46,11 @@ package struct PacketCounts: Counts {
             "malformed", { $0.datapath?.malformed }, packets("malformed"),
             help: "Packets dropped for an invalid checksum or segmentation record."),
         Counter(
+            "mirror copies lost", { $0.threads.lostCopies },
+            Metric(
+                "selvage_mirror_copies_lost_total",
+                "Mirror copies beyond the limit for one packet, counted for the first packet of a flow.")),
+        Counter(
             "floods dropped", { $0.datapath?.droppedFloods },
             Metric(
                 "selvage_datapath_floods_dropped_total",

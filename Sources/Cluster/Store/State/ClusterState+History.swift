@@ -74,7 +74,7 @@ extension ClusterState {
         let roles: [AccessRole?] =
             switch caller.map({ ChangeAuthor(stored: $0).principal }) {
             case .key(let name)?: [keys[name]?.role]
-            case .certificate(let name)?: clients.values.filter { $0.name == name }.map(\.role)
+            case .certificate(let name)?: clients.values.filter { $0.name == name }.map { AccessRole($0.role) }
             default: []
             }
         return roles.contains { if case .tenant? = $0 { true } else { false } }

@@ -21,15 +21,16 @@ extension ClusterState {
         state.format = format
         state.topology = topology
         state.versions = versions
+        state.tenants = tenants
         if state.topology.hosts[host.name] != host {
             state.topology.hosts[host.name] = host
             state.topology.revision = position.index
             let key = ObjectKey.host(host.name)
             let version = Version(
                 created: versions[key]?.version.created ?? position.index, modified: position.index)
+            let row = ClusterState.row(TopologyObject(host), version)
             state.versions[key] = Stamp(
-                version: version,
-                hash: StateDigest(of: ClusterState.row(TopologyObject(host), version), named: .object(key)))
+                version: version, hash: StateDigest(of: row, named: .object(key)), size: row.count)
         }
         state.nextTunnelKey = nextTunnelKey
         state.takenTunnelKeys = takenTunnelKeys

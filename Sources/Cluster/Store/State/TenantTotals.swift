@@ -8,7 +8,8 @@ package struct TenantTotals: Sendable, Equatable {
     /// The sums of one tenant.
     package struct Totals: Sendable, Equatable {
         package var quotaBytes = 0
-        /// Changes whenever an object is created, changed or deleted, except for the ports of containers and other owners.
+        /// Changes whenever an object is created, changed or deleted, except when ports with an owner, such as
+        /// those of containers, only come and go.
         /// Part of the command format.
         package var fingerprint: UInt64 = 0
     }
@@ -22,7 +23,7 @@ package struct TenantTotals: Sendable, Equatable {
         guard let tenant else { return }
         var sums = self[tenant]
         sums.quotaBytes += sign * object.quotaBytes(storedAs: stamp.size)
-        if object.as(Port.self)?.owner == nil {
+        if object.as(Port.self)?.owner == nil || stamp.version.modified != stamp.version.created {
             let revision = stamp.version.modified
             sums.fingerprint &+=
                 UInt64(truncatingIfNeeded: sign)

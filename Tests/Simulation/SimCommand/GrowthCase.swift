@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Topology
+import Wire
+
+/// One way to make a sample topology larger. The cases follow from the declared fields of the sample's objects, and
+/// `DeclarationTests` demand a sample for every field, so a new field needs no new case.
+struct GrowthCase {
+    typealias Objects = [(key: ObjectKey, value: Value)]
+
+    let name: String
+    /// The objects to write for a size. Copies differ in the fields that `varied` accepts.
+    private let grow: (_ size: Int, _ varied: (String) -> Bool) -> Objects
+    private let fields: [String]
+
+    /// Several samples may give a case of the same name.
+    static func all(in topology: Topology) -> [GrowthCase] {
+        topology.keys.sorted().flatMap { key -> [GrowthCase] in
+            guard let value = topology[key]?.value(.api) else { return [] }
+            let paths = value.listPaths
+            let kind = topology.routers[key.path] != nil && key.kind == Port.kind ? "router-port" : key.kind.name
+            let copies = GrowthCase(
+                name: "\(kind):count",
+                grow: { size, varied in (1...size).map { (key.copy($0), value.varying($0, varied)) } },
+                fields: value.fieldNames)
+            let others = topology.keys(of: key.kind, tenant: key.tenant).filter { $0 != key }.sorted()
+            return [copies]
+                + paths.flatMap { path -> [GrowthCase] in
+                    let name = "\(kind):" + path.filter { Int($0) == nil }.joined(separator: ".")
+                    return value[path].items.flatMap { item in
+                        let list = GrowthCase(
+                            name: name,
+                            grow: { size, varied in
+                                [(key, value.replacing(path, by: .array((0..<size).map { item.varying($0, varied) })))]
+                            }, fields: item.fieldNames)
+                        return [list]
+                            + others.filter { item.renaming($0.shortName, to: "") != item }.flatMap {
+                                references(name, key, value, path, item, to: $0)
+                            }
+                    }
+                }
+        }
+    }
+
+    /// For a list item that names an object of the same kind: a long path of such references, and a deep one that multiplies.
+    private static func references(
+        _ name: String, _ key: ObjectKey, _ value: Value, _ path: [String], _ item: Value, to target: ObjectKey
+    ) -> [GrowthCase] {
+        func nest(depth: Int, width: Int) -> Objects {
+            (0...depth).map { level in
+                let link = item.renaming(target.shortName, to: key.copy(level + 1).shortName)
+                let items = (0..<(level < depth ? width : 0)).map { link.varying($0) { $0 == "id" } }
+                return (level == 0 ? key : key.copy(level), value.replacing(path, by: .array(items)))
+            }
+        }
+        return [
+            GrowthCase(name: name + ":depth", grow: { size, _ in nest(depth: size, width: 1) }, fields: []),
+            GrowthCase(
+                name: name + ":fan-out", grow: { size, _ in nest(depth: 12, width: max(1, size / 12)) }, fields: []),
+        ]
+    }
+
+    /// Ways to make the copies differ: in all fields, in one, or in none.
+    var variants: [(Int) -> Objects] {
+        [{ grow($0) { _ in true } }] + (fields + ["id"]).map { field in { grow($0) { $0 == field || $0 == "id" } } }
+    }
+}
+
+extension ObjectKey {
+    fileprivate var shortName: String { String(name.split(separator: "/").last ?? "") }
+    fileprivate func copy(_ number: Int) -> ObjectKey { ObjectKey(kind, "\(name)-\(number)") ?? self }
+}
+
+extension Value {
+    private var children: [(name: String, value: Value)] {
+        isArray ? items.enumerated().map { ("\($0)", $1) } : members.map { ($0.key, $0.value) }
+    }
+
+    fileprivate var listPaths: [[String]] {
+        (isArray ? [[]] : []) + children.flatMap { name, child in child.listPaths.map { [name] + $0 } }
+    }
+
+    fileprivate var fieldNames: [String] { members.map(\.key) + children.flatMap(\.value.fieldNames) }
+
+    fileprivate subscript(_ path: [String]) -> Value {
+        path.reduce(self) { value, name in value.children.first { $0.name == name }?.value ?? .null }
+    }
+
+    private func mapChildren(_ transform: (String, Value) -> Value) -> Value {
+        if isArray { return .array(children.map(transform)) }
+        return isObject ? Value(.object(children.map { Member($0, transform($0, $1)) })) : self
+    }
+
+    fileprivate func replacing(_ path: [String], by new: Value) -> Value {
+        path.isEmpty ? new : mapChildren { $0 == path[0] ? $1.replacing(Array(path.dropFirst()), by: new) : $1 }
+    }
+
+    fileprivate func renaming(_ old: String, to new: String) -> Value {
+        guard case .string(let text) = content else { return mapChildren { $1.renaming(old, to: new) } }
+        return .string(text.split(separator: " ").map { $0 == old ? new : String($0) }.joined(separator: " "))
+    }
+
+    /// The nth copy: with the next numbers, addresses, networks and names.
+    fileprivate func varying(_ step: Int, in field: String = "", _ varied: (String) -> Bool) -> Value {
+        switch content {
+        case .integer(let number) where varied(field): .integer(number + step)
+        case .string(let text) where varied(field):
+            .string(Self.varying(text, step, isName: ["id", "interface", ""].contains(field)))
+        default: mapChildren { $1.varying(step, in: isArray ? field : $0, varied) }
+        }
+    }
+
+    private static func varying(_ text: String, _ step: Int, isName: Bool) -> String {
+        if let mac = MACAddress(text) { return "\(MACAddress(bits: mac.bits + UInt64(step)))" }
+        if let own = InterfaceAddress(text), text.contains("/"), (1...64).contains(own.length) {
+            let high = own.address.high &+ UInt64(step) << UInt64(64 - own.length)
+            return "\(IPAddress(high: high, low: own.address.low, family: own.address.family))/\(own.length)"
+        }
+        // A range becomes a single value.
+        let first = String(text.prefix { $0 != "-" })
+        if let address = IPAddress(first) {
+            return first == text
+                ? "\(address.advanced(by: 2 * step))" : "\(address.advanced(by: step))-\(address.advanced(by: step))"
+        }
+        return Int(first).map { "\($0 + 2 * step)" } ?? (isName ? "\(text)\(step)" : text)
+    }
+}
