@@ -34,7 +34,7 @@ PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS
 SUITES = lint unit sim compatibility cluster examples console encryption mishaps package floors kernel harness
 LONG_SUITES = upgrade operation integrations guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench reference fuzzer deb install uninstall clean need-root
+.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb install uninstall clean need-root
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -92,10 +92,17 @@ timing: JOBS = 0
 timing: need-root setup-test-system build       ## enforce the tight bounds on time, rate and loss; needs an idle computer
 	SELVAGE_TIMING=strict $(PYTEST) -m 'timing$(if $(DEPTH),, and (operation or not long))'
 
-bench: need-root setup-bench build              ## measure Selvage and other products (a table and bench.json), then make timing
+bench: need-root setup-bench build              ## measure Selvage and other products (a table and bench.json), then make scale timing
 	$(BUILD) --product selvage-bench
 	python3 Tests/Bench/bench.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-bench)
-	$(MAKE) timing
+	$(MAKE) scale timing
+
+scale: need-root setup-test-system build        ## measure full and busy clusters (ONLY="flows ports:250" for parts)
+	python3 -B Tests/Bench/scale.py $(BIN) $(ONLY)
+
+MINUTES ?= 60
+soak: need-root setup-soak build                ## an hour of churn beside a bystander, with a plot (MINUTES=N)
+	/usr/bin/python3 -B Tests/Bench/soak.py $(BIN) $(MINUTES) $(RESULTS)
 
 tests: setup-build   ## build the binary, the simulator and the unit tests
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
