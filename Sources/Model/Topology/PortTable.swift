@@ -25,6 +25,8 @@ package struct PortTable: Sendable, Equatable {
     package private(set) var moving: Set<PortPath> = []
     /// Bytes of the ports' metadata, by tenant.
     private(set) var metadataBytes: [String: Int] = [:]
+    /// The number of ports with an owner, for each device that has any.
+    private(set) var ownedCounts: [DevicePath: Int] = [:]
     package private(set) var count = 0
 
     /// A MAC or an address in one VLAN of one bridge.
@@ -63,6 +65,10 @@ package struct PortTable: Sendable, Equatable {
         set {
             let old = self[path]
             if old == newValue { return }
+            if (old?.owner == nil) != (newValue?.owner == nil) {
+                let owned = ownedCounts[path.device, default: 0] + (old?.owner == nil ? 1 : -1)
+                ownedCounts[path.device] = owned > 0 ? owned : nil
+            }
             // A linked bridge port has the router port behind its link as its station.
             let peers = PortTable.peers(of: old, newValue)
             let isSameStation = old?.isSameStation(as: newValue) == true

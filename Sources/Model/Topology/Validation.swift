@@ -49,8 +49,9 @@ extension Topology {
     /// - Parameter deletes: whether the tenants lose their other objects, which such ports may need.
     package func problems(besideOwnedPortsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
         var (whole, owners): (Topology, [String: String]) = (self, [:])
-        for var port in cluster.ports.values {
-            guard let owner = port.owner, tenants.contains(port.path.device.tenant) else { continue }
+        let devices = cluster.ports.ownedCounts.keys.filter { tenants.contains($0.tenant) }
+        for var port in devices.flatMap({ cluster.ports.ports(of: $0) }) {
+            guard let owner = port.owner else { continue }
             if ports[port.path] != nil {
                 return [
                     Problem(port.path, "belongs to \(owner)", remedy: "choose another name, or delete that port first")

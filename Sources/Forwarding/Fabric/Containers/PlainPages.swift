@@ -19,9 +19,18 @@ struct PlainPages<Element: BitwiseCopyable & Sendable>: Sendable {
     private nonisolated(unsafe) var bases: [UnsafeMutablePointer<Element>] = []
     private(set) var count = 0
 
+    init() {}
+
+    /// All pages are the same one until they are written.
+    init(repeating element: Element, count: Int) {
+        pages = Array(repeating: Page(filledWith: element), count: (count + Self.pageSize - 1) / Self.pageSize)
+        bases = pages.map { $0.elements }
+        self.count = count
+    }
+
     @inline(__always)
     subscript(_ index: Int) -> Element {
-        get { bases[index / Self.pageSize][index % Self.pageSize] }
+        get { bases[index >> Self.pageSize.trailingZeroBitCount][index & (Self.pageSize - 1)] }
         set {
             let page = index / Self.pageSize
             if !isKnownUniquelyReferenced(&pages[page]) {

@@ -2,7 +2,7 @@
 import Wire
 
 /// An entry of a ``ProbingTable``.
-package protocol ProbingSlot: Sendable, Equatable {
+package protocol ProbingSlot: BitwiseCopyable, Sendable, Equatable {
     /// Content of an unused place.
     static var free: Self { get }
     var isFree: Bool { get }
@@ -10,10 +10,10 @@ package protocol ProbingSlot: Sendable, Equatable {
     var home: Int { get }
 }
 
-/// A hash table with linear probing: at most half full, no tombstones, one flat array that is copied as a block. Several entries
+/// A hash table with linear probing: at most half full, no tombstones, in pages that copies share. Several entries
 /// may have the same key, in no particular order.
 package struct ProbingTable<Slot: ProbingSlot>: Sendable {
-    private var slots = [Slot](repeating: .free, count: 8)
+    private var slots = PlainPages<Slot>(repeating: .free, count: 8)
     private var mask = 7
     private(set) var count = 0
 
@@ -55,9 +55,9 @@ package struct ProbingTable<Slot: ProbingSlot>: Sendable {
         let old = slots
         var size = slots.count
         while size < wanted * 2 { size *= 2 }
-        slots = Array(repeating: .free, count: size)
+        slots = PlainPages(repeating: .free, count: size)
         mask = size - 1
-        for slot in old where !slot.isFree { store(slot) }
+        for at in 0..<old.count where !old[at].isFree { store(old[at]) }
     }
 }
 
