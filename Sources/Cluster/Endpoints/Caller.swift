@@ -61,7 +61,7 @@ package enum Credential: Sendable {
     }
 
     /// The claimed identity, for the log. It has text from outside, but no secret.
-    var claim: String {
+    package var claim: String {
         switch self {
         case .none: "a client without credentials"
         case .key(let shown): shown.map { "key " + printable($0.name, limit: 64) } ?? "a malformed key"

@@ -217,7 +217,7 @@ private final class AcceptedRequest: PendingRequest {
             let reply = try await route.endpoint.handle(try completed(with: body))
             // Foreign protocols make their own errors.
             if reply.status >= 400 {
-                onFailure(reply.status, "not permitted")
+                onFailure(reply.status, reply.refusal ?? "not permitted")
             }
             return reply
         } catch {

@@ -24,9 +24,11 @@ package struct KeystoneAPI: ForeignAPI {
         let origin = head.origin(isLocal: isLocal)
         return Endpoint(.open, .usual) { call in
             do throws(APIError) { return try answer(head, path, call, origin) } catch {
-                return .json(
+                var reply = Reply.json(
                     ["error": ["code": .integer(error.status), "message": .string(error.message)]] as Value,
                     status: error.status)
+                reply.refusal = error.detail
+                return reply
             }
         }
     }
@@ -65,7 +67,12 @@ package struct KeystoneAPI: ForeignAPI {
     }
 
     private func token(for key: String, scope: String?, _ origin: String, status: Int) throws(APIError) -> Reply {
-        let caller = try Caller(Credential(key: key), replica)
+        let credential = Credential(key: key)
+        let caller: Caller
+        // The log of refusals knows only the credentials in a request's header.
+        do { caller = try Caller(credential, replica) } catch {
+            throw .unauthorized("\(credential.claim): \(error.detail)")
+        }
         let project = caller.tenant ?? NeutronRequest.operatorsProject
         if let scope, scope != project {
             throw .unauthorized("\(caller.name) is of the project \(project): name that, or none")

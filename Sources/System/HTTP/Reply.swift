@@ -13,6 +13,8 @@ package struct Reply: Sendable {
     package var type: String
     package var headers: [(String, String)]
     package var body: Body
+    /// Why the request was refused, for the log.
+    package var refusal: String?
 
     package static let empty = Reply(status: 204, type: "", body: .none)
 

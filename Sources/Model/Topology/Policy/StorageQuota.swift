@@ -9,8 +9,8 @@ extension Topology {
 }
 
 extension TopologyObject {
-    /// Other limits bound the number of objects, so the first bytes of each are free. Mirrors have no such limit.
-    private var freeBytes: Int { kind == Mirror.kind ? 0 : 512 }
+    /// Other limits bound the number of objects, so the first bytes of each are free.
+    private var freeBytes: Int { 512 }
 
     /// The stored bytes that count against the tenant's quota. Metadata counts as `entries` instead.
     package var quotaBytes: Int {
