@@ -104,7 +104,7 @@ def edits(binary, count=1500):
     """Memory while a block list of 10,000 addresses is edited."""
     (host,) = rack.cluster(binary, 1)
     for number in range(1, count + 1):
-        host.api("PUT", "/v1/address-groups/acme/blocked?wait=true", {"members": rack.addresses(number, 10_000)})
+        host.api("PUT", "/v1/address-groups/acme/blocked?wait=true", {"addresses": rack.addresses(number, 10_000)})
         if number % (count // 3) == 0:
             disk = int(rack.sh(f"du -sm {host.data}").split()[0])
             report(f"{number} edits", memory_mb=host.usage()["memory_mb"], files_mb=disk)

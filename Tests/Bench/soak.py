@@ -82,7 +82,7 @@ def churn(hosts):
         return hosts[number % 3].api("PATCH", "/v1/security-groups/busy/web", {"in": rules})
 
     def block(number):
-        return hosts[0].api("PUT", "/v1/address-groups/busy/blocked", {"members": rack.addresses(number, 2000)})
+        return hosts[0].api("PUT", "/v1/address-groups/busy/blocked", {"addresses": rack.addresses(number, 2000)})
 
     def look(number):
         return hosts[number % 3].cli(["status", "flows", "history", "observe", "export"][number % 5])

@@ -62,7 +62,8 @@ struct GrowthCase {
 
     /// Ways to make the copies differ: in all fields, in one, or in none.
     var variants: [(Int) -> Objects] {
-        [{ grow($0) { _ in true } }] + (fields + ["id"]).map { field in { grow($0) { $0 == field || $0 == "id" } } }
+        [{ grow($0) { _ in true } }]
+            + Set(fields + ["id"]).sorted().map { field in { grow($0) { $0 == field || $0 == "id" } } }
     }
 }
 
@@ -112,7 +113,7 @@ extension Value {
 
     private static func varying(_ text: String, _ step: Int, isName: Bool) -> String {
         if let mac = MACAddress(text) { return "\(MACAddress(bits: mac.bits + UInt64(step)))" }
-        if let own = InterfaceAddress(text), text.contains("/"), (1...64).contains(own.length) {
+        if let own = try? InterfaceAddress(parsing: text), text.contains("/"), (1...64).contains(own.length) {
             let high = own.address.high &+ UInt64(step) << UInt64(64 - own.length)
             return "\(IPAddress(high: high, low: own.address.low, family: own.address.family))/\(own.length)"
         }

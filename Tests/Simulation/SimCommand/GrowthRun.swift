@@ -23,8 +23,14 @@ struct GrowthRun: ParsableArguments {
         guard let name else { return print(Set(cases.map(\.name)).sorted().joined(separator: "\n")) }
         // Valid input reaches all phases. Invalid input still must be refused quickly.
         let variants = cases.filter { $0.name == name }.flatMap(\.variants)
-        let valid = variants.prefix(200).first {
-            write($0(3), to: sample).map { bytes(of: $0) } ?? 0 > write($0(2), to: sample).map { bytes(of: $0) } ?? .max
+        let valid = variants.prefix(40).first { grow in
+            func size(_ count: Int) -> Int? {
+                let objects = grow(count)
+                return write(objects, to: sample).map { topology in
+                    objects.compactMap { topology[$0.key] }.map(bytes).reduce(0, +)
+                }
+            }
+            return size(36).map { $0 > size(2) ?? .max } ?? false
         }
         guard let objects = (valid ?? variants.first)?(size) else { throw ValidationError("there is no case \(name)") }
         guard var topology = measure("validate", { write(objects, to: sample) }) else { return }
@@ -56,10 +62,6 @@ struct GrowthRun: ParsableArguments {
         for (key, value) in objects { topology[key] = TopologyObject(key, from: value, reading, in: sample) }
         return reading.mistakes.isEmpty
             && topology.problems(after: TopologyDifference(from: sample, to: topology)).isEmpty ? topology : nil
-    }
-
-    private func bytes(of topology: Topology) -> Int {
-        topology.keys.compactMap { topology[$0] }.map(bytes).reduce(0, +)
     }
 
     private func bytes(of object: TopologyObject) -> Int {

@@ -46,7 +46,7 @@ struct BoundedWorkTests {
         scene.apply(
             next,
             bound: Dictionary(uniqueKeysWithValues: zip(topology.ports.keys.sorted(), [PortNumber(1), PortNumber(2)])))
-        #expect(scene.thread.counters.simulated == 100 && scene.thread.flows.count == 100)
+        #expect(scene.thread.counters.simulated == 100 && scene.datapath.installed.count == 100)
     }
 
     @Test func `a large change and a mass expiry are spread over many wake-ups`() {
@@ -58,17 +58,18 @@ struct BoundedWorkTests {
         var forwarding: Int { scene.datapath.installed.values.count { !$0.actions.isEmpty } }
         #expect((4000..<5000).contains(forwarding))
         for _ in 0..<200 { scene.wake() }
-        #expect(forwarding == 0 && scene.thread.flows.count == 5000)
+        #expect(forwarding == 0 && scene.datapath.installed.count == 5000)
 
         scene.advance(2 * AgentLimits.idleNanoseconds)
-        #expect((4000..<5000).contains(scene.thread.flows.count))
+        #expect((4000..<5000).contains(scene.datapath.installed.count))
         for _ in 0..<400 { scene.wake() }
         #expect(scene.datapath.installed.isEmpty)
     }
 
     @Test func `a change is acknowledged only when all its flows are re-evaluated`() throws {
         let scene = scene(topology, frames: 5000)
-        let (adopted, isAcknowledged) = (BlockingPromise<Bool>(), Atomic(false))
+        let adopted = BlockingPromise<Bool>()
+        let isAcknowledged = Atomic(false)
         let waiter = try NamedThread("waiter") { isAcknowledged.store(adopted.take(), ordering: .relaxed) }
         scene.tick(by: 300_000)
         scene.thread.post(.epoch(scene.thread.epoch, changed: [.port(sender.path)], adopted: adopted))
@@ -89,7 +90,8 @@ struct BoundedWorkTests {
         next.ports[sender.path]?.filters.inbound = "c0"
         let scene = scene(next, frames: 20)
         #expect(scene.thread.counts.drops == [.tooManyRules: 20])
-        #expect(scene.thread.simulator.ruleSteps < AgentLimits.freeRuleSteps + 100)
+        let steps = scene.thread.simulator.ruleSteps
+        #expect(steps < AgentLimits.freeRuleSteps + 100)
     }
 
     @Test func `a tenant's mirrors and captures leave room for the operator's`() {
@@ -106,6 +108,7 @@ struct BoundedWorkTests {
         let ids = [0, 1, 2, 3, 4, Mirror.operatorCaptureBit]
         #expect(ids.filter { captures.collect($0, at: sender.path, received: 0, now: 0) == nil } == [4])
         let scene = scene(captures.addingMirrors(to: next), frames: 1)
-        #expect(scene.thread.simulator.verdict.copies.count == 16 + 1 + 5 && scene.thread.counters.lostCopies == 4)
+        let copies = scene.thread.simulator.verdict.copies
+        #expect(copies.count == 16 + 1 + 5 && scene.thread.counters.lostCopies == 4)
     }
 }

@@ -98,9 +98,11 @@ import Wire
             scene.datapath.statistics[flow]?.tcpFlags = flags
             scene.datapath.statistics[flow]?.usedNanoseconds = scene.thread.clock()
         }
+        // Recently enough that the flow stays, with its counters.
+        scene.advance(600_000_000)
         carry(0x14)
-        scene.advance(1_100_000_000)
-        #expect(phase() == [.closed])
+        scene.advance(500_000_000)
+        #expect(phase() == [.closed] && scene.datapath.installed[flow] != nil)
         scene.advance(100_000_000)
         scene.send(segment(0x02), port: 1)
         scene.send(segment(0x10), port: 1)

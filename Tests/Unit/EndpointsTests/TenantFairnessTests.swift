@@ -68,18 +68,23 @@ struct TenantFairnessTests {
 
     @Test func `long lists count against the storage quota, and stored ones stay`() async throws {
         try await Site.with("tenants: { acme: { limits: { entries: 100 } } }") { site in
-            func group(_ ports: Int) throws -> Value {
-                try json(
-                    #"{"in": [{"id": "r", "match": {"protocol": "tcp", "port": [\#(list(ports) { "\(2 * $0 + 1)" })]}}]}"#
-                )
+            func group(_ ports: Int) -> Value {
+                [
+                    "in": [
+                        [
+                            "id": "r",
+                            "match": ["protocol": "tcp", "port": .array((0..<ports).map { .integer(2 * $0 + 1) })],
+                        ]
+                    ]
+                ]
             }
             let (acme, path) = (site.client(.tenant("acme")), "/v1/security-groups/acme/")
-            #expect(await acme.call("PUT", path + "a", try group(10_000)).status == 201)
-            #expect(await acme.call("PUT", path + "b", try group(10_000)).text.contains("storage quota is 65536 bytes"))
-            #expect(await site.client(.operator).call("PUT", path + "b", try group(30_000)).status == 201)
-            #expect(await acme.call("PUT", path + "b", try group(29_000)).status == 200)
+            #expect(await acme.call("PUT", path + "a", group(10_000)).status == 201)
+            #expect(await acme.call("PUT", path + "b", group(10_000)).text.contains("storage quota is 65536 bytes"))
+            #expect(await site.client(.operator).call("PUT", path + "b", group(30_000)).status == 201)
+            #expect(await acme.call("PUT", path + "b", group(29_000)).status == 200)
             await acme.call("DELETE", path + "b")
-            #expect(await acme.call("PUT", path + "c", try group(1000)).status == 201)
+            #expect(await acme.call("PUT", path + "c", group(1000)).status == 201)
         }
     }
 
@@ -141,7 +146,7 @@ struct TenantFairnessTests {
             for version in 0..<40 {
                 let members = (0..<10_000).map { Value.string("10.\(version).\($0 / 100).\($0 % 100 * 2)") }
                 await site.client(.operator).call(
-                    "PUT", "/v1/address-groups/acme/blocked", ["members": .array(members)])
+                    "PUT", "/v1/address-groups/acme/blocked", ["addresses": .array(members)])
             }
             if case .changes(let kept) = site.replica.history.changes(after: start) {
                 Issue.record("\(kept.count) versions")

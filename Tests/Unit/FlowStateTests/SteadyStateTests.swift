@@ -8,7 +8,8 @@ import Wire
 /// What a host pays for the connections of others while they come and go.
 struct SteadyStateTests {
     private static let second: UInt64 = 1_000_000_000
-    private let (origin, other) = (StateTable(seed: 1), StateTable(seed: 2))
+    private let origin = StateTable(seed: 1)
+    private let other = StateTable(seed: 2)
 
     /// Returns the rows that the origin would send.
     private func connect(_ port: UInt16, isClosed: Bool, now: UInt64) -> [UInt8] {

@@ -6,7 +6,8 @@ import Testing
 struct FairThreadTests {
     @Test func `owners take turns, and jobs without an owner go first`() async throws {
         let thread = try FairThread("test")
-        let (gate, order) = (BlockingPromise<Bool>(), Mutex<[String?]>([]))
+        let gate = BlockingPromise<Bool>()
+        let order = Mutex<[String?]>([])
         thread.add(for: nil) { _ = gate.take() }
         for owner in ["a", "a", "a", "b", "b", nil] { thread.add(for: owner) { order.withLock { $0.append(owner) } } }
         gate.put(true)

@@ -313,7 +313,8 @@ import Wire
                     let (was, now) = (before.decide(key, at: index), after.decide(key, at: later))
                     guard was.isCacheable else { continue }
                     let isSame =
-                        effect(was, key, before) == effect(now, key, after) && was.learned.count == now.learned.count
+                        before.outputs(was) == after.outputs(now) && now.isCacheable
+                        && (was.wait == nil) == (now.wait == nil) && was.learned.count == now.learned.count
                     if !isSame { concerned += 1 }
                     guard tags.isDisjoint(with: was.tags) else { continue }
                     spared += 1
