@@ -31,6 +31,23 @@ def end_leftovers(owner):
         shutil.rmtree(directory, ignore_errors=True)
 
 
+class QuietWorkerStart:
+    """Keeps tests on the workers' main threads, where signal handlers and timeouts work.
+
+    With --verbose, xdist first asks each worker for its Python version. If the main thread hasn't finished that request when the
+    tests arrive, execnet before 2.1 runs them on another thread.
+    """
+
+    def __init__(self, options):
+        self.options = options
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_xdist_newgateway(self):
+        verbose, self.options.verbose = self.options.verbose, 0
+        yield
+        self.options.verbose = verbose
+
+
 def pytest_configure(config):
     for number in signal.SIGINT, signal.SIGTERM:
         signal.signal(number, signal.default_int_handler)
@@ -39,6 +56,10 @@ def pytest_configure(config):
         signal.signal(signal.SIGHUP, signal.default_int_handler)
     # Workers inherit the prefix, so the main process cleans up after a worker that was killed.
     config.stash[RUN] = os.environ[processes.OWNER] = f"{os.environ.get(processes.OWNER, '')}{uuid.uuid4().hex}/"
+
+
+def pytest_xdist_setupnodes(config):
+    config.pluginmanager.register(QuietWorkerStart(config.option))
 
 
 def pytest_unconfigure(config):
