@@ -44,9 +44,10 @@ extension PacketThread {
         } else {
             // Keep what was reported already: a re-evaluated flow keeps its counters.
             let before = stateful[id]
+            // Not `now`: a row that arrived during this upcall would seem newer than the flow, whose FIN would be ignored.
             stateful[id] = StatefulFlow(
                 uses: simulator.verdict.connections, translations: simulator.verdict.translations,
-                made: before?.made ?? now, reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0)
+                made: before?.made ?? clock(), reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0)
         }
     }
 
