@@ -118,7 +118,7 @@ package struct RaftOptions: Sendable {
     /// Applied entries kept in the log, for members that lag a little.
     package var trailingEntries: UInt64 = 5000
     /// Bytes of these entries. Large entries reduce their number.
-    package var trailingBytes = 64 << 20
+    package var trailingBytes = 8 << 20
     /// Largest lag at which a joining member may become a voter, in entries.
     package var promotionLag: UInt64 = 64
     /// Ticks for which the lag must stay within that limit.

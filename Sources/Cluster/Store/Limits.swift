@@ -30,7 +30,7 @@ package enum StoreLimits {
     /// Log entries between two checkpoints of the state.
     static let checkpointEntries: UInt64 = 2000
     /// Bytes of log entries after which a checkpoint comes earlier.
-    static let checkpointBytes = 64 << 20
+    static let checkpointBytes = 4 << 20
     /// Bytes of a snapshot that is received.
     package static let snapshotBytes = 4 << 30
     /// Time for which a node waits for its disk, seconds: for a small file, and when it stops.

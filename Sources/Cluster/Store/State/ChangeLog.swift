@@ -65,7 +65,8 @@ extension ChangeRecord {
             revision: revision, time: transaction.time, caller: caller,
             isAutomatic: events.isEmpty && (isOfMachines || ChangeAuthor(stored: caller).principal.isNode),
             events: events,
-            objects: out.bytes)
+            // Without spare capacity, which the bound in bytes wouldn't count.
+            objects: out.bytes.copy(reserving: 0))
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {
