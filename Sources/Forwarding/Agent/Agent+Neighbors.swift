@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Datapath
 import Fabric
 import Simulation
 import Topology
@@ -8,7 +9,8 @@ import Wire
 /// old MAC for half a minute. Runtimes announce nothing, so each host tells its own ports.
 extension Agent {
     /// The frames for each of this host's ports after a change.
-    func containerAnnouncements(_ difference: TopologyDifference, _ control: borrowing Control) -> [PortPath: [[UInt8]]]
+    func containerAnnouncements(_ difference: TopologyDifference, _ topology: Topology, bound: [PortPath: PortNumber])
+        -> [ContainerAnnouncement]
     {
         let started = difference.portChanges.lazy.compactMap { change -> Port? in
             guard let port = change.after, port.owner != nil, port.keep != nil, port.macOrigin == .configured,
@@ -16,22 +18,30 @@ extension Agent {
             else { return nil }
             return port
         }
-        var frames: [PortPath: [[UInt8]]] = [:]
-        for port in started.prefix(AgentLimits.announcedMachines) {
-            let own = port.addresses.compactMap { Frame.announcement(of: $0.address, mac: port.mac, isRouter: false) }
-            for path in control.numbers.keys where path.device == port.path.device && path != port.path {
-                guard let other = control.topology.ports[path], other.isEnabled, other.vlan == port.vlan else {
-                    continue
-                }
-                frames[path, default: []] += own
+        let announced = Array(started.prefix(AgentLimits.announcedMachines))
+        if announced.isEmpty { return [] }
+        // Not by ports that stand by: a switch would learn the wrong location.
+        let standby = topology.ports.shared.subtracting(carryingPorts().keys)
+        return Dictionary(grouping: announced) { $0.path.device }.flatMap { bridge, containers in
+            let neighbors = bound.keys.compactMap { path -> (tag: Tag, vlan: VLANMode)? in
+                guard path.device == bridge, !standby.contains(path), let port = topology.ports[path], port.isEnabled
+                else { return nil }
+                return (.port(path), port.vlan)
+            }
+            return containers.map { port in
+                let (own, vlan) = (Tag.port(port.path), port.vlan)
+                return ContainerAnnouncement(
+                    frames: port.addresses.compactMap {
+                        Frame.announcement(of: $0.address, mac: port.mac, isRouter: false)
+                    },
+                    ports: neighbors.compactMap { $0.tag != own && $0.vlan == vlan ? $0.tag : nil }[...])
             }
         }
-        return frames
     }
+}
 
-    /// Sends them, except by ports that stand by: a switch would learn the wrong place.
-    func announce(_ frames: [PortPath: [[UInt8]]]) {
-        let standby = topology.ports.shared.subtracting(carryingPorts().keys)
-        for (path, own) in frames where !standby.contains(path) { emit(own, by: .port(path)) }
-    }
+/// A new container's gratuitous ARP and neighbor advertisements, and the local ports that have yet to get them.
+package struct ContainerAnnouncement: Sendable {
+    var frames: [[UInt8]]
+    var ports: ArraySlice<Tag>
 }

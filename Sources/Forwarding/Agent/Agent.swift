@@ -241,7 +241,7 @@ package final class Agent: Sendable {
     package func apply(_ topology: Topology, beforeForwarding: () -> Void = {}) {
         var endings: Set<Ending> = []
         var addresses: Set<RouterAddress> = []
-        var announcements: [PortPath: [[UInt8]]] = [:]
+        var news: (difference: TopologyDifference, bound: [PortPath: PortNumber])?
         let adopted = control.withLock { control in
             let old = control.topology
             let difference = TopologyDifference(from: control.topology, to: topology)
@@ -282,7 +282,7 @@ package final class Agent: Sendable {
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
                 addresses = control.fabric.addressesToAnnounce(since: old, difference)
-                announcements = containerAnnouncements(difference, control)
+                news = (difference, control.numbers)
             }
             if !control.hasInherited {
                 control.hasInherited = true
@@ -292,7 +292,8 @@ package final class Agent: Sendable {
         }
         for reply in adopted { _ = reply.take() }
         if !addresses.isEmpty { announcer.tellFirst(.announce(addresses)) }
-        if !announcements.isEmpty { announce(announcements) }
+        let announcements = news.map { containerAnnouncements($0.difference, topology, bound: $0.bound) } ?? []
+        if !announcements.isEmpty { announcer.tellFirst(.announceContainers(announcements)) }
         // Only now: by the old topology, packets would begin the same connections again.
         collector?.end(endings, homes: control.withLock { $0.tracking.scope.homes }, now: monotonicNanoseconds())
         let ended = state.end(endings, now: monotonicNanoseconds())

@@ -25,6 +25,8 @@ struct Backlog {
     /// Flows of an earlier run that are still to be re-evaluated.
     var inherited: (flows: ArraySlice<InheritedFlow>, use: InheritedUse)?
 
+    var announcements: Deque<ContainerAnnouncement> = []
+
     var sweep: Sweep?
     /// Requests for the next sweep. Each has a thread that waits for it, which bounds them.
     var requests: [PacketThread.Message] = []
@@ -39,7 +41,10 @@ struct Backlog {
     private(set) var sliceEnd: UInt64 = 0
     private var nextSlice: UInt64 = 0
 
-    var isEmpty: Bool { invalid.isEmpty && inherited == nil && sweep == nil && requests.isEmpty && expiryStep == nil }
+    var isEmpty: Bool {
+        invalid.isEmpty && inherited == nil && sweep == nil && requests.isEmpty && expiryStep == nil
+            && announcements.isEmpty
+    }
     var nextWake: UInt64 { isEmpty ? .max : nextSlice }
 
     /// The slice is empty if it is still the packets' turn.

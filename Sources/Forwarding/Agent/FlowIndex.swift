@@ -160,27 +160,34 @@ struct FlowIndex: ~Copyable {
 
     /// Ids of the flows that have any of the tags.
     func flows(with tags: Set<Tag>) -> [FlowID] {
+        var ids: [FlowID] = []
+        visit(with: tags) {
+            ids.append($0.id); return true
+        }
+        return ids
+    }
+
+    /// Visits the flows that have any of the tags, until `body` returns false.
+    @inline(__always)
+    func visit(with tags: Set<Tag>, _ body: (inout FlowRecord) -> Bool) {
         var found: Set<Int32> = []
         for tag in tags { found.formUnion(setsOfTag[tag] ?? []) }
-        var ids: [FlowID] = []
         var own: Set<Int32> = []
         for tag in tags {
             var node = firstOfTag[tag.bits].map { Int32($0) } ?? -1
             while node >= 0 {
-                if own.insert(ownTags[node].pointee.flow).inserted {
-                    ids.append(records[ownTags[node].pointee.flow].pointee.id)
-                }
+                let slot = ownTags[node].pointee.flow
+                if own.insert(slot).inserted, !body(&records[slot].pointee) { return }
                 node = ownTags[node].pointee.nextOfTag
             }
         }
         for set in found {
             var slot = sets[Int(set)].firstFlow
             while slot >= 0 {
-                if own.isEmpty || !own.contains(slot) { ids.append(records[slot].pointee.id) }
+                if own.isEmpty || !own.contains(slot), !body(&records[slot].pointee) { return }
                 slot = records[slot].pointee.nextInSet
             }
         }
-        return ids
     }
 
     /// The flows in the next places, for a walk in steps; `nil` at the end. A flow keeps its place.

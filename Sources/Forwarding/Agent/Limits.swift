@@ -54,6 +54,8 @@ package enum AgentLimits {
     static let metadataRequestBytes = 4096
     /// Ports of one change whose machines' addresses are announced.
     static let announcedMachines = 64
+    /// Containers whose announcements wait to be sent.
+    static let queuedAnnouncements = 256
     /// Attempts to decide a packet, if other packets keep taking its translation port.
     package static let translationAttempts = 4
     /// Time after which an unused block of translation ports is returned.

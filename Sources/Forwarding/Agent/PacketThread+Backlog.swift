@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import DequeModule
+import Fabric
 import FlowState
 import Linux
 import Wire
@@ -8,10 +9,20 @@ import Wire
 /// Revalidation, counters and expiry, in the slices of a ``Backlog``.
 extension PacketThread {
     /// Re-evaluates some flows now and queues the rest. So the flows of one connection never wait behind a large change.
-    func revalidate(_ ids: [FlowID], portsChanged: Bool = false, _ thread: any DatapathThread) {
-        let first = Array(ids.prefix(AgentLimits.flowsPerStep))
+    func revalidate(_ tags: Set<Tag>, portsChanged: Bool = false, _ thread: any DatapathThread) {
+        var first: [FlowID] = []
+        var queue = exchange(&backlog.invalid, with: [])
+        flows.visit(with: tags) { record in
+            if first.count < AgentLimits.flowsPerStep {
+                first.append(record.id)
+            } else if !exchange(&record.isQueued, with: true) {
+                queue.append(record.id)
+            }
+            return true
+        }
+        backlog.invalid = consume queue
         if portsChanged { reportHandshakes(of: first, thread) }
-        for id in ids.dropFirst(decideAgain(first, thread)) where flows.setQueued(true, id) {
+        for id in first.dropFirst(decideAgain(first, thread)) where flows.setQueued(true, id) {
             backlog.invalid.append(id)
         }
     }
@@ -27,6 +38,7 @@ extension PacketThread {
             repeat {
                 revalidateNext(thread)
                 sweepNext(thread)
+                announceNext(thread)
                 if index == 0 { expireNext() }
             } while !backlog.isEmpty && clock() < backlog.sliceEnd
         }
@@ -45,6 +57,15 @@ extension PacketThread {
         let done = decideAgain(ids, thread)
         for id in ids.prefix(done) { _ = flows.setQueued(false, id) }
         backlog.removeInvalid(done)
+    }
+
+    private func announceNext(_ thread: any DatapathThread) {
+        guard var next = backlog.announcements.popFirst() else { return }
+        let ports = next.ports.prefix(AgentLimits.flowsPerStep)
+        let outputs = ports.compactMap { epoch.fabric.port($0).flatMap(epoch.number(of:)) }.map { Action.output($0) }
+        for frame in outputs.isEmpty ? [] : next.frames { thread.execute(outputs, on: OwnedPacket(bytes: frame)) }
+        next.ports.removeFirst(ports.count)
+        if !next.ports.isEmpty { backlog.announcements.append(next) }
     }
 
     // MARK: - Counters and idle flows

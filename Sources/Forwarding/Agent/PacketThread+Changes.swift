@@ -30,7 +30,7 @@ extension PacketThread {
             case .invalidate(let tags):
                 // Take the parked packets out first: re-evaluated flows may start to wait for the same neighbors again.
                 let parked = neighborQueue.take(tags)
-                revalidate(flows.flows(with: tags), thread)
+                revalidate(tags, thread)
                 resume(parked, thread)
                 decide(stateQueryQueue.take(tags), isOver: false, thread)
                 for tag in undecided.isEmpty ? [] : tags {
@@ -57,6 +57,10 @@ extension PacketThread {
             case .emit(let frames, let port):
                 guard let number = epoch.fabric.port(port).flatMap(epoch.number(of:)) else { continue }
                 for frame in frames { thread.execute([.output(number)], on: OwnedPacket(bytes: frame)) }
+            case .announceContainers(let all):
+                let room = AgentLimits.queuedAnnouncements - backlog.announcements.count
+                backlog.announcements += all.prefix(room)
+                counters.rateLimited &+= UInt64(max(0, all.count - room))
             case .announce(let addresses): counters.rateLimited &+= UInt64(addressSchedule.add(addresses, now: now))
             case .trafficLog(let reply): reply.put(trafficLog)
             }
@@ -98,7 +102,7 @@ extension PacketThread {
         counts.adopt(epoch.fabric, changed: changed)
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
         noteAdvertisements()
-        revalidate(flows.flows(with: changed), portsChanged: hasOtherPorts, thread)
+        revalidate(changed, portsChanged: hasOtherPorts, thread)
         if installsStanding { installStanding(thread) }
         releaseStrays(thread)
         resume(neighborQueue.takeAll(), thread)

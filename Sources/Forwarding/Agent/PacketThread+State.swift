@@ -42,21 +42,26 @@ extension PacketThread {
     func confirm(_ expiring: [Learned], _ thread: any DatapathThread) {
         var newEntries = NewLogEntries()
         for learned in expiring {
-            let users = flows.flows(with: [learned.tag])
             switch learned {
             case .mac(let mac, _, _, _):
-                let isThere = users.contains { id in
-                    guard let slot = flows.find(id) else { return false }
-                    let record = flows[slot]
-                    guard !record.isStanding, record.sample.etherSource == mac,
+                var isThere = false
+                flows.visit(with: [learned.tag]) { [epoch] record in
+                    if !record.isStanding, record.sample.etherSource == mac,
                         case .exterior = epoch.ingress(record.sample.inPort)
-                    else { return false }
-                    return true
+                    {
+                        isThere = true
+                    }
+                    return !isThere
                 }
                 if isThere { _ = state.learn(learned, now: now, newEntries: &newEntries) }
             case .connection, .translation, .fragment, .lease, .member: break
             case .neighbor(let address, _, let port):
-                if !users.isEmpty { ask(.init(address: address, port: port), thread) }
+                var isUsed = false
+                flows.visit(with: [learned.tag]) { _ in
+                    isUsed = true
+                    return false
+                }
+                if isUsed { ask(.init(address: address, port: port), thread) }
             }
         }
         if !newEntries.isEmpty { epoch.replication?.replicate(newEntries, first: [], now: now) }

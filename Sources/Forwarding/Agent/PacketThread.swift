@@ -45,6 +45,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case deliverAll([[UInt8]], port: Tag)
         /// Send frames out of a port of this host without simulating them.
         case emit([[UInt8]], port: Tag)
+        case announceContainers([ContainerAnnouncement])
         /// Announce addresses of routers to the ports of this host.
         case announce(Set<RouterAddress>)
     }
