@@ -261,6 +261,7 @@ package final class Agent: Sendable {
                 tags.formUnion(reconcileBindings(&control, allBindings(control), lost: []).map(Tag.port))
             }
             beforeForwarding()
+            if !control.hasInherited { datapath.setPaused(true) }
             if hasOtherHosts || !difference.zones.isEmpty { limitTunnelSources(&control) }
             if reconcileTunnels(&control) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             let bindings =
@@ -285,6 +286,7 @@ package final class Agent: Sendable {
                 news = (difference, control.numbers)
             }
             if !control.hasInherited {
+                datapath.setPaused(false)
                 control.hasInherited = true
                 inherit(&control)
             }

@@ -79,6 +79,9 @@ public protocol Datapath: AnyObject, Sendable {
     /// Has every packet thread call its handler's ``UpcallHandler/wake(_:)`` soon.
     func wake()
 
+    /// Leaves arriving packets in their sockets for a moment, instead of dropping them for lack of a topology.
+    func setPaused(_ isPaused: Bool)
+
     /// Ends the packet threads. Flows and ports go on, in the kernel or in a ``StandIn``; ``destroy()`` removes them.
     func stop()
 
@@ -87,6 +90,9 @@ public protocol Datapath: AnyObject, Sendable {
 }
 
 extension Datapath {
+    /// Not needed where flows outlive the node.
+    public func setPaused(_ isPaused: Bool) {}
+
     /// Adds the ports one after the other.
     public func addPorts(_ specifications: [PortSpecification]) -> [Result<PortNumber, any Error>] {
         specifications.map { specification in Result { try addPort(specification) } }

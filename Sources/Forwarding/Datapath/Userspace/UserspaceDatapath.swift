@@ -107,6 +107,10 @@ package final class UserspaceDatapath: Datapath {
         for worker in workers { cl_eventfd_signal(worker.wakeup.number) }
     }
 
+    package func setPaused(_ isPaused: Bool) {
+        for worker in workers { perform(on: worker) { $0.isPaused = isPaused } }
+    }
+
     package func addPort(_ specification: PortSpecification) throws -> PortNumber {
         if case .esp = specification, let known = number(of: specification) { return known }
         return try register(try open(specification, LinkStack.current))

@@ -74,6 +74,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     var meters: [MeterBucket?] = []
     /// The last random number, for actions that sample packets.
     var randomState = UInt64.random(in: .min ... .max)
+    var isPaused = false
     var dirtyPorts: [UInt32] = []
     let receiver: Receiver
     var sealedRoutes: [InnerAddresses: SealedRoute] = [:]
@@ -206,6 +207,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
                 }
             }
             if isWoken { takeMail() }
+            if isPaused { pause() }
             var round = 0
             var roundsEnd: UInt64 = 0
             while !active.isEmpty, round < UserspaceLimits.roundsBetweenPolls {
@@ -239,6 +241,15 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
                 flush()
             }
         }
+    }
+
+    private func pause() {
+        while isPaused, !isStopping.load(ordering: .relaxed) {
+            waitReadable(wakeup.number, timeoutMilliseconds: 100)
+            cl_eventfd_drain(wakeup.number)
+            takeMail()
+        }
+        handler?.wake(self)
     }
 
     private func sendFloods() {
