@@ -61,6 +61,12 @@ extension Tag {
         let last = (address.family == .ipv4 ? address.high >> 32 : address.low) & 0xff
         return Tag(bits: mix(group.bits ^ last, 0x3e3b_e700_9e37_79b9))
     }
+    /// An address group's members with the same first byte, for other flows that match that byte.
+    @inlinable
+    public static func members(near address: IPAddress, of group: Tag) -> Tag {
+        Tag(bits: mix(group.bits ^ address.high >> 56, 0x3e3b_e700_a0b4_28db))
+    }
+
     /// An address group's members, for all other flows.
     @inlinable
     public static func members(of group: Tag) -> Tag { Tag(bits: mix(group.bits, 0x3e3b_e700_7f4a_7c15)) }

@@ -14,7 +14,10 @@ extension TopologyDifference {
         for name in hosts { tags.insert(.host(name)) }
         if !hosts.isEmpty { tags.insert(.tunnelEnds) }
         for path in chains { tags.insert(.chain(path)) }
-        for path in addressGroups { tags.insert(.addressGroup(path)) }
+        for path in addressGroups {
+            tags.formUnion(
+                Self.tags(of: .addressGroup(path), from: old.addressGroups[path], to: new.addressGroups[path]))
+        }
         tags.formUnion(securityTags)
         tags.formUnion(serviceTags(from: old, to: new))
         if !mirrors.isEmpty { tags.formUnion(mirrorTags(from: old, to: new)) }
@@ -78,6 +81,18 @@ extension TopologyDifference {
                 tags.insert(.flood(bridge: bridge))
                 tags.formUnion(isWide ? [.stations(bridge: bridge)] : changes.flatMap { $0.stationTags(on: bridge) })
             }
+        }
+        return tags
+    }
+
+    private static func tags(of group: Tag, from old: AddressGroup?, to new: AddressGroup?) -> Set<Tag> {
+        guard let old = old?.members, let new = new?.members, !old.isEmpty, !new.isEmpty else { return [group] }
+        var tags: Set<Tag> = [.members(of: group)]
+        for prefix in old.symmetricDifference(new) {
+            guard prefix.length == prefix.family.width || prefix.length >= 8 && new.contains(prefix) else {
+                return [group]
+            }
+            tags.formUnion([.member(prefix.address, of: group), .members(near: prefix.address, of: group)])
         }
         return tags
     }

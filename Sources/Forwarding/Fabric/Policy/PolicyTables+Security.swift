@@ -212,7 +212,9 @@ extension TopologyDifference {
                 tags.insert(.members(of: members))
                 for case let port? in [before, after] {
                     if !port.allowed.isEmpty { tags.insert(members) }
-                    for own in port.addresses { tags.insert(.member(own.address, of: members)) }
+                    for own in port.addresses {
+                        tags.formUnion([.member(own.address, of: members), .members(near: own.address, of: members)])
+                    }
                 }
             }
         }

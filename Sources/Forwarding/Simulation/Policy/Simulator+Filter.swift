@@ -304,7 +304,11 @@ extension Simulator {
             bits = rounded(group.ipv6.bits6((address.high, address.low), index), 128)
         }
         if isSource { verdict.mask.includeSource(prefix: bits) } else { verdict.mask.includeDestination(prefix: bits) }
-        depend(on: isMember && bits == address.family.width ? .member(address, of: group.tag) : .members(of: group.tag))
+        if isMember, bits == address.family.width {
+            depend(on: .member(address, of: group.tag))
+        } else {
+            depend(on: bits >= 8 ? .members(near: address, of: group.tag) : .members(of: group.tag))
+        }
         return isMember != extra.isInverted
     }
 
