@@ -78,10 +78,10 @@ package final class Fabric: Sendable {
 
 /// Short names for the tables that the simulation reads.
 extension Fabric {
-    package var portRecords: RecordTable<PortRecord> { RecordTable(tables.ports) }
+    package var portRecords: PagedRecordTable<PortRecord> { tables.ports.table }
     package var bridgeRecords: RecordTable<BridgeRecord> { RecordTable(tables.bridges) }
     package var routerRecords: RecordTable<RouterRecord> { RecordTable(tables.routers) }
-    @inline(__always) package var ports: [PortRecord] { tables.ports }
+    @inline(__always) package var ports: PortRecords { tables.ports }
     @inline(__always) package var portPaths: PagedArray<PortPath> { tables.portPaths }
     @inline(__always) package var addresses: [InterfaceAddress] { tables.addresses }
     @inline(__always) package var bridges: [BridgeRecord] { tables.bridges }

@@ -17,7 +17,6 @@ extension FabricTables {
             old.policy.waste <= 1024
         else { return nil }
         self = old
-        if !touched.isEmpty { ports = ports.copy(reserving: touched.count) }
         policy.update(topology, chains: difference.chains, groups: difference.addressGroups)
         policy.updatePools(topology, difference.pools)
         policy.updateSecurity(topology, difference.securityGroups)

@@ -6,7 +6,7 @@ import Wire
 /// The tables of a ``Fabric``, compiled outside the packet threads. Several lists consist of runs: each port or bridge has
 /// consecutive elements, and its record holds their start and count.
 package struct FabricTables: Sendable {
-    var ports: [PortRecord] = []
+    var ports = PortRecords()
     var portPaths = PagedArray<PortPath>()
     var addresses: [InterfaceAddress] = []
     var bridges: [BridgeRecord] = []
@@ -98,7 +98,6 @@ package struct FabricTables: Sendable {
         let all = topology.ports.sortedWithDaemons
         indexOfTag.reserve(all.count)
         portOfKey.reserve(all.count)
-        ports.reserveCapacity(all.count)
         for port in all {
             let path = port.path
             let index = placePort(path)
@@ -252,7 +251,8 @@ package struct FabricTables: Sendable {
         } else {
             waste += Int(old.addressCount)
             record.addressStart = Int32(addresses.count)
-            addresses += port.addresses
+            // Even an empty append would copy the shared list.
+            if !port.addresses.isEmpty { addresses += port.addresses }
         }
         let tenant = port.path.device.tenant
         record.inbound = policy.chain(port.filters.inbound, of: tenant)

@@ -64,7 +64,7 @@ package struct Simulator: ~Copyable {
     package internal(set) var lostCopies = 0
 
     let fabric: Fabric
-    let portRecords: RecordTable<PortRecord>
+    let portRecords: PagedRecordTable<PortRecord>
     let bridgeRecords: RecordTable<BridgeRecord>
     let routerRecords: RecordTable<RouterRecord>
     let state: any FlowStateView

@@ -33,26 +33,7 @@ enum LargePages {
         if bytes - skipped >= page { madvise(start + skipped, (bytes - skipped) & -page, MADV_DONTNEED) }
     }
 
-    @usableFromInline
-    static func prefer(_ memory: UnsafeMutableRawBufferPointer) {
-        guard let start = memory.baseAddress, memory.count >= 2 * size else { return }
-        let skipped = -Int(bitPattern: start) & (size - 1)
-        madvise(start + skipped, (memory.count - skipped) & -size, MADV_HUGEPAGE)
-    }
-
     /// Frees what ``take(_:)`` allocated.
     @usableFromInline
     static func give(back start: UnsafeMutableRawPointer, _ bytes: Int) { munmap(start, bytes) }
-}
-
-extension Array {
-    /// A copy that is about to be changed, with room for more elements. A big one asks for large pages, because page faults
-    /// would take several times as long as the copying.
-    @inlinable
-    public func copy(reserving more: Int) -> Self {
-        Array(unsafeUninitializedCapacity: count + more) { buffer, initialized in
-            LargePages.prefer(UnsafeMutableRawBufferPointer(buffer))
-            initialized = buffer.initialize(fromContentsOf: self)
-        }
-    }
 }

@@ -66,7 +66,7 @@ extension ChangeRecord {
             isAutomatic: events.isEmpty && (isOfMachines || ChangeAuthor(stored: caller).principal.isNode),
             events: events,
             // Without spare capacity, which the bound in bytes wouldn't count.
-            objects: out.bytes.copy(reserving: 0))
+            objects: out.bytes.withUnsafeBytes { Array($0) })
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {

@@ -2,21 +2,24 @@
 
 /// A list of plain records in pages. A copy that changes few records shares the other pages. Reading a record touches no
 /// reference count.
-struct PlainPages<Element: BitwiseCopyable & Sendable>: Sendable {
-    private static var pageSize: Int { 256 }
+struct PlainPages<Element: Sendable>: Sendable {
+    static var pageSize: Int { 256 }
 
     // `@unchecked`: written only through `PlainPages`, and only while nothing else holds the page.
     private final class Page: @unchecked Sendable {
         let elements = UnsafeMutablePointer<Element>.allocate(capacity: PlainPages.pageSize)
 
-        init(filledWith element: Element) { elements.initialize(repeating: element, count: PlainPages.pageSize) }
+        init(filledWith element: Element) {
+            precondition(_isPOD(Element.self), "pages don't release their elements")
+            elements.initialize(repeating: element, count: PlainPages.pageSize)
+        }
         init(copying other: Page) { elements.initialize(from: other.elements, count: PlainPages.pageSize) }
         deinit { elements.deallocate() }
     }
 
     private var pages: [Page] = []
     /// Positions of the pages' records, so that reading a record needs no reference to its page. Valid as long as `pages`.
-    private nonisolated(unsafe) var bases: [UnsafeMutablePointer<Element>] = []
+    private(set) nonisolated(unsafe) var bases: [UnsafeMutablePointer<Element>] = []
     private(set) var count = 0
 
     init() {}

@@ -12,7 +12,7 @@ package struct HairpinTable: Sendable {
     package subscript(_ bridge: Int32) -> [Int32]? { ofBridge[bridge] }
 
     /// Replaces a router's entries.
-    mutating func update(_ router: Int32, _ ports: [(port: Int32, bridge: Int32)], _ records: [PortRecord]) {
+    mutating func update(_ router: Int32, _ ports: [(port: Int32, bridge: Int32)], _ records: PortRecords) {
         for (port, bridge) in ofRouter[router] ?? [] {
             // Another router's port may have this index by now: remove only one of the two.
             guard var left = ofBridge[bridge], let place = left.firstIndex(of: port) else { continue }
