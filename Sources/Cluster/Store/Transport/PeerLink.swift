@@ -101,7 +101,7 @@ final class PeerLink {
         else { return }
         guard transport.isQueued(id) else { return open(index) }
         lanes[index].isQueued = true
-        transport.enqueue(.init(node: id, index: index), isRetry: lanes[index].failures > 0)
+        transport.enqueue(.init(node: id, index: index))
     }
 
     func openQueued(_ index: Int) { if exchange(&lanes[index].isQueued, with: false) { open(index) } }
@@ -167,7 +167,7 @@ final class PeerLink {
         lanes[index].queue.removeAll()
         channel.flush()
         if index == 0 { transport.connected(id) }
-        transport.handshakeEnded(.init(node: id, index: index))
+        transport.handshakeEnded(.init(node: id, index: index), isComplete: true)
     }
 
     fileprivate func hello(_ lane: PeerFrame.Lane) -> PeerFrame { transport.hello(to: id, lane) }
@@ -180,7 +180,7 @@ final class PeerLink {
         guard lanes[index].generation == generation else { return }
         let isOverloaded =
             lanes[index].isConnecting && lanes[index].channel != nil && reason.refusal == nil && transport.isQueued(id)
-        defer { transport.handshakeEnded(.init(node: id, index: index)) }
+        defer { transport.handshakeEnded(.init(node: id, index: index), isComplete: false) }
         lanes[index].channel?.close(promise: nil)
         lanes[index].channel = nil
         lanes[index].isReady = false

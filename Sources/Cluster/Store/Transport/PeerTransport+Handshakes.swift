@@ -2,7 +2,7 @@
 import Consensus
 import NIOCore
 
-/// The order in which connections are opened: voters first.
+/// The order in which connections are opened: among voters first, then to and from the leader, then all others.
 extension PeerTransport {
     struct LaneID: Hashable {
         let node: NodeID
@@ -17,22 +17,37 @@ extension PeerTransport {
         names.count >= Self.minNodesForQueue && !(isVoter && voters.contains(node))
     }
 
-    func enqueue(_ lane: LaneID, isRetry: Bool) {
-        handshakes.add(lane, isUrgent: !isRetry && (isVoter || voters.contains(lane.node)))
+    func enqueue(_ lane: LaneID) {
+        handshakes.add(lane)
         startHandshakes()
     }
 
-    func handshakeEnded(_ lane: LaneID) {
-        handshakes.ended(lane)
+    func handshakeEnded(_ lane: LaneID, isComplete: Bool) {
+        if isComplete {
+            handshakes.completed(lane, now: NIODeadline.now().uptimeNanoseconds)
+        } else {
+            handshakes.failed(lane)
+        }
         startHandshakes()
+    }
+
+    /// Makes the connections to a Raft message's receiver urgent.
+    func prioritize(_ message: Message) {
+        var isNews = raftPeers.insert(message.to).inserted
+        switch message.body {
+        case .heartbeat, .heartbeatAnswer: isNews = handshakes.noteLeader() || isNews
+        default: break
+        }
+        if isNews { startHandshakes() }
     }
 
     private func startHandshakes() {
-        while let lane = handshakes.next(now: NIODeadline.now().uptimeNanoseconds) {
+        let now = NIODeadline.now().uptimeNanoseconds
+        while let lane = handshakes.next(now: now, isUrgent: { [raftPeers] in raftPeers.contains($0.node) }) {
             links[lane.node]?.openQueued(lane.index)
         }
         handshakeTimer?.cancel()
-        handshakeTimer = handshakes.deadline.map { deadline in
+        handshakeTimer = handshakes.deadline(now: now).map { deadline in
             loop.assumeIsolated().scheduleTask(deadline: .uptimeNanoseconds(deadline)) { [weak self] in
                 self?.startHandshakes()
             }

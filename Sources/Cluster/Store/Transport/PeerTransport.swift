@@ -49,7 +49,8 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     private(set) var links: [NodeID: PeerLink] = [:]
     var voters: Set<NodeID> = []
     var isVoter = false
-    var handshakes = HandshakeQueue<LaneID>()
+    var handshakes = HandshakeQueue<LaneID>(now: NIODeadline.now().uptimeNanoseconds)
+    var raftPeers: Set<NodeID> = []
     var handshakeTimer: Scheduled<Void>?
     private var toFlush: [PeerLink] = []
     private var isFlushing = false
@@ -211,6 +212,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
 
     func send(_ message: Message) {
         guard !removed.contains(message.to) else { return }
+        prioritize(message)
         let lane: PeerFrame.Lane
         switch message.body {
         case .append, .chunk: lane = .bulk
@@ -370,7 +372,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         loop.preconditionInEventLoop()
         isStopped = true
         listener.stop()
-        handshakes = HandshakeQueue()
+        handshakes = HandshakeQueue(now: 0)
         handshakeTimer?.cancel()
         for link in links.values { link.close() }
         for request in requests.values {
