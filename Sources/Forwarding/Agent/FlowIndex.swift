@@ -158,15 +158,6 @@ struct FlowIndex: ~Copyable {
         records.give(back: slot)
     }
 
-    /// Ids of the flows that have any of the tags.
-    func flows(with tags: Set<Tag>) -> [FlowID] {
-        var ids: [FlowID] = []
-        visit(with: tags) {
-            ids.append($0.id); return true
-        }
-        return ids
-    }
-
     /// Visits the flows that have any of the tags, until `body` returns false.
     @inline(__always)
     func visit(with tags: Set<Tag>, _ body: (inout FlowRecord) -> Bool) {

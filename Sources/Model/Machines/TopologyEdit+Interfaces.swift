@@ -107,8 +107,11 @@ extension Topology {
     /// The ports that are bound on a host, or awaited there, in order.
     package func ports(on host: String, where isWanted: (Port) -> Bool = { _ in true }) -> [Port] {
         let awaited = ports.moving.filter { ports[$0]?.next?.host == host }
-        return (Array(ports.bound(to: host).values.joined()) + awaited).compactMap { ports[$0] }.filter(isWanted).sorted
-        { $0.path < $1.path }
+        var found: [Port] = []
+        for path in Array(ports.bound(to: host).values.joined()) + awaited {
+            if let port = ports[path], isWanted(port) { found.append(port) }
+        }
+        return found.sorted { $0.path < $1.path }
     }
 
     /// A name for a machine's port: its own, else with the host's name, else with a hash.

@@ -50,9 +50,12 @@ package struct HostReconciler: Sendable {
     /// Whether the host is known to have nothing of the node's.
     package var isIdle: Bool { installed == HostNetwork() && switches.areUntouched }
 
-    package mutating func survey() throws -> HostState {
+    /// - Parameter isBound: whether an interface is bound to a port. Those of workloads are left out, so that a container's start needs no new plan.
+    package mutating func survey(isBound: (String) -> Bool = { _ in false }) throws -> HostState {
         let route = try RouteNetlink()
-        var state = try HostState(route)
+        var state = try HostState(route) {
+            ($0.kind == "tun" || $0.kind == "veth" && $0.lower == 0) && isBound($0.name)
+        }
         // A host may have a million routes, so they are read only after changes.
         routeChanges = try routeChanges ?? DefaultRouteMonitor()
         let up = state.links.filter { $0.has(.up) }

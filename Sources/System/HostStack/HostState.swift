@@ -4,15 +4,11 @@ import Wire
 
 /// The host's own network as it is.
 package struct HostState: Sendable, Equatable {
-    package var links: [RouteNetlink.Link] = [] {
-        didSet {
-
-            placeOfName = Dictionary(zip(links.lazy.map(\.name), 0...)) { first, _ in first }
-            placeOfIndex = Dictionary(zip(links.lazy.map(\.index), 0...)) { first, _ in first }
-        }
+    private var table = LinkTable([])
+    package var links: [RouteNetlink.Link] {
+        get { table.all }
+        set { table = LinkTable(newValue) }
     }
-    private var placeOfName: [String: Int] = [:]
-    private var placeOfIndex: [Int32: Int] = [:]
     /// Addresses by the name of their link.
     package var addresses: [String: [InterfaceAddress]] = [:]
     /// Names of the links with a default route.
@@ -29,20 +25,23 @@ package struct HostState: Sendable, Equatable {
     package init() {}
 
     /// Reads links and addresses only.
-    package init(_ route: RouteNetlink) throws { try read(route) }
-
-    private mutating func read(_ route: RouteNetlink) throws {
-        links = try LinkCache.links()
-        for address in try route.addresses(of: links) {
+    ///
+    /// - Parameter isWorkload: whether a link leads to a workload. Such links are left out unless the host has a routable address there.
+    package init(_ route: RouteNetlink, omitting isWorkload: (RouteNetlink.Link) -> Bool = { _ in false }) throws {
+        let all = try LinkCache.links()
+        let found = try route.addresses(of: all)
+        let used = Set(found.lazy.filter { $0.own.v6?.isLinkLocal != true }.map { $0.link })
+        table = LinkTable(all.filter { !isWorkload($0) || used.contains($0.name) })
+        for address in found where table[address.link] != nil {
             addresses[address.link, default: []].append(InterfaceAddress(address.own, length: address.network.length))
         }
     }
 
-    package func link(_ name: String) -> RouteNetlink.Link? { placeOfName[name].map { links[$0] } }
+    package func link(_ name: String) -> RouteNetlink.Link? { table[name] }
 
     /// The other end of a veth pair.
     package func peer(of name: String) -> RouteNetlink.Link? {
-        link(name).flatMap { placeOfIndex[$0.lower] }.map { links[$0] }
+        link(name).flatMap { table[$0.lower] }
     }
 }
 

@@ -10,10 +10,14 @@ package struct LinkCache: Sendable {
     /// The kernel doesn't announce every change of a link that is down.
     private static let dumpIntervalNanoseconds: UInt64 = 30_000_000_000
 
+    private static let maxRecent = 1024
+
     private let notifications: NetlinkSocket
     private let route: RouteNetlink
-    /// Ordered by index.
-    private var links: [RouteNetlink.Link] = []
+    private var links = LinkTable([])
+    /// The indices of the links that changed last, and the number of all changes. A dump counts as an unknown change.
+    private var recent: [Int32] = []
+    private var version = 0
     private var nextDump: UInt64 = 0
 
     /// Caches the links of this thread's namespace from now on.
@@ -23,8 +27,21 @@ package struct LinkCache: Sendable {
     }
 
     /// For threads in the node's namespace. Without ``enable()``, each call is a dump.
-    package static func links() throws -> [RouteNetlink.Link] {
-        try shared.withLock { try $0?.current() } ?? RouteNetlink().links()
+    package static func table() throws -> LinkTable {
+        try shared.withLock { try $0?.current() } ?? LinkTable(RouteNetlink().links())
+    }
+
+    package static func links() throws -> [RouteNetlink.Link] { try table().all }
+
+    /// The indices of the links that have changed since the last call with this cursor, which starts at 0. `nil`: any may have.
+    package static func changes(since cursor: inout Int) -> Set<Int32>? {
+        shared.withLock { $0?.changes(since: &cursor) }
+    }
+
+    package mutating func changes(since cursor: inout Int) -> Set<Int32>? {
+        guard (try? current()) != nil else { return nil }
+        let count = version - exchange(&cursor, with: version)
+        return count <= recent.count ? Set(recent.suffix(count)) : nil
     }
 
     package init() throws {
@@ -34,7 +51,7 @@ package struct LinkCache: Sendable {
         try notifications.join(group: 1)  // RTNLGRP_LINK
     }
 
-    package mutating func current() throws -> [RouteNetlink.Link] {
+    package mutating func current() throws -> LinkTable {
         // After an error, the next call starts over.
         var due = exchange(&nextDump, with: 0)
         var changed: Set<Int32> = []
@@ -43,25 +60,27 @@ package struct LinkCache: Sendable {
             if let link = RouteNetlink.link(reader) { changed.formUnion([link.index, link.lower]) }
         }
         if !isWhole || monotonicNanoseconds() >= due {
-            links = try route.links().sorted { $0.index < $1.index }
+            links = LinkTable(try route.links())
+            (recent, version) = ([], version + 1)
             due = monotonicNanoseconds() + Self.dumpIntervalNanoseconds
         } else {
             for index in changed where index > 0 {
-                let place = links.firstIndex { $0.index >= index } ?? links.count
-                let isKnown = place < links.count && links[place].index == index
-                links.replaceSubrange(place..<place + (isKnown ? 1 : 0), with: try read(index))
+                links[index] = try read(index)
+                if recent.count == Self.maxRecent { recent.removeFirst(Self.maxRecent / 2) }
+                recent.append(index)
+                version += 1
             }
         }
         nextDump = due
         return links
     }
 
-    private func read(_ index: Int32) throws -> [RouteNetlink.Link] {
-        var found: [RouteNetlink.Link] = []
+    private func read(_ index: Int32) throws -> RouteNetlink.Link? {
+        var found: RouteNetlink.Link?
         var request = route.linkMessage(18, index: index)  // RTM_GETLINK
         do {
             try route.socket.request(&request, "read link \(index)") {
-                if let link = RouteNetlink.link($0) { found = [link] }
+                if let link = RouteNetlink.link($0) { found = link }
             }
         } catch let error as SystemError where error.code == ENODEV {}
         return found

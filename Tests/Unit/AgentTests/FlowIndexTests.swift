@@ -66,3 +66,13 @@ import Wire
         #expect(places.count == 1)
     }
 }
+
+extension FlowIndex {
+    fileprivate func flows(with tags: Set<Wire.Tag>) -> [FlowID] {
+        var ids: [FlowID] = []
+        visit(with: tags) {
+            ids.append($0.id); return true
+        }
+        return ids
+    }
+}

@@ -33,14 +33,17 @@ package struct TrackingPlan: Sendable {
         // A slot has one bridge: that of the oldest port, and of one in a group if there is any.
         func rank(_ port: Port) -> (Int, UInt32) { (port.security.isEmpty ? 1 : 0, port.tunnelKey) }
         var slots: [UInt16: UInt32] = [:]
-        for port in ports.sorted(by: { rank($0) < rank($1) }) {
-            let device = port.path.device
+        let ofBridge = Dictionary(grouping: ports) { $0.path.device }.map {
+            (device: $0, ports: $1, rank: $1.map(rank).min(by: <) ?? (0, 0))
+        }
+        for (device, ports, _) in ofBridge.sorted(by: { $0.rank < $1.rank }) {
             guard let id = topology.bridges[device]?.floodKey, id != 0 else { continue }
             let slot = hostNetworks == nil ? Self.firstSlot | UInt16(truncatingIfNeeded: id) : 0
             guard slots[slot] ?? id == id else { continue }
             slots[slot] = id
-            let empty = Bridge(zone: TrackingZone(id: id, slot: slot), tenant: .tenant(device.tenant))
-            for own in port.addresses { bridges[.bridge(device), default: empty].ports[own.address] = .port(port.path) }
+            var bridge = Bridge(zone: TrackingZone(id: id, slot: slot), tenant: .tenant(device.tenant))
+            for port in ports { for own in port.addresses { bridge.ports[own.address] = .port(port.path) } }
+            bridges[.bridge(device)] = bridge
         }
     }
 

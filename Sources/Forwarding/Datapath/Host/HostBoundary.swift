@@ -57,13 +57,13 @@ package struct HostBoundary: Sendable {
     ///   - peers: addresses that the host must reach.
     package mutating func survey(own: Set<IPAddress>, peers: Set<IPAddress>) {
         let effect: StaticString = "the interfaces that the host needs aren't known"
-        guard let list = DroppedErrors.attempt(effect, { try LinkCache.links() }),
-            let addresses = DroppedErrors.attempt(effect, { try route.addresses(of: list) })
+        guard let list = DroppedErrors.attempt(effect, { try LinkCache.table() }),
+            let addresses = DroppedErrors.attempt(effect, { try route.addresses(of: list.all) })
         else {
             defaults = nil
             return
         }
-        links = LinkStack(list)
+        links = LinkStack(table: list)
         // A host may have a million routes, so they are read only after changes.
         let isLinkDown = (defaults ?? []).flatMap(\.links).contains { links[$0]?.isUp != true }
         if needsSurvey() || isLinkDown { defaults = DroppedErrors.attempt(effect) { try route.defaultRoutes() } }

@@ -3,35 +3,36 @@ import Netlink
 
 /// The host's links, and which are stacked on which. The interface of a port may also carry links that the host uses, such as VLANs.
 package struct LinkStack: Sendable {
-    private let byName: [String: RouteNetlink.Link]
-    private let byIndex: [Int32: RouteNetlink.Link]
+    private let table: LinkTable
     private let upper: [Int32: [RouteNetlink.Link]]
     private let members: [Int32: [RouteNetlink.Link]]
 
     /// Kinds of links that receive frames from the link below. Veth pairs and tunnels name another link too, but aren't stacked on it.
     private static let takers: Set<String> = ["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"]
 
-    package init(_ links: [RouteNetlink.Link]) {
-        byName = Dictionary(links.map { ($0.name, $0) }, uniquingKeysWith: { _, last in last })
-        byIndex = Dictionary(links.map { ($0.index, $0) }, uniquingKeysWith: { _, last in last })
+    package init(_ links: [RouteNetlink.Link]) { self.init(table: LinkTable(links)) }
+
+    init(table: LinkTable) {
+        self.table = table
+        let links = table.all
         members = Dictionary(grouping: links.filter { $0.master != 0 }, by: \.master)
         upper = Dictionary(grouping: links.filter { $0.lower != 0 && Self.takers.contains($0.kind) }, by: \.lower)
     }
 
     /// The current links; none if they can't be read.
-    static var current: LinkStack { LinkStack((try? LinkCache.links()) ?? []) }
+    static var current: LinkStack { LinkStack(table: (try? LinkCache.table()) ?? LinkTable([])) }
 
-    subscript(_ name: String) -> RouteNetlink.Link? { byName[name] }
-    subscript(_ index: Int32) -> RouteNetlink.Link? { byIndex[index] }
+    subscript(_ name: String) -> RouteNetlink.Link? { table[name] }
+    subscript(_ index: Int32) -> RouteNetlink.Link? { table[index] }
 
     /// The links that a link gets its frames from: its members, or the link that it is stacked on.
     func links(below link: RouteNetlink.Link) -> [RouteNetlink.Link] {
         guard Self.takers.contains(link.kind) else { return members[link.index] ?? [] }
-        return byIndex[link.lower].map { [$0] } ?? []
+        return table[link.lower].map { [$0] } ?? []
     }
 
     private func links(on name: String) -> [RouteNetlink.Link] {
-        (byName[name].flatMap { upper[$0.index] } ?? []).sorted { $0.name < $1.name }
+        (table[name].flatMap { upper[$0.index] } ?? []).sorted { $0.name < $1.name }
     }
 
     /// VLANs of a link that interfaces of the host receive.

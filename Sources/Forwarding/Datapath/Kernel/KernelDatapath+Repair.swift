@@ -18,20 +18,36 @@ extension KernelDatapath {
             if let report = reportLoss(&state) { damage.reports.append(report) }
             if let report = encryption.repair() { damage.reports.append(report) }
             damage.note(shaper.change())
+            let isSuspect =
+                !authors.isEmpty || !state.removers.isEmpty || !state.taken.isEmpty
+                || linksChanged && mayHaveLostPort(&state)
+            guard state.audits.isDue(ports: state.ports.count, force: isSuspect, now: monotonicNanoseconds()) else {
+                return damage
+            }
             guard let attached = attachedPorts(&state, &damage) else { return damage }
             let interfaces = state.ports.map { (PortNumber($0.key), $0.value.interface) }
             let inventory = HostInventory(Dictionary(uniqueKeysWithValues: interfaces))
             let found = HostInventory.Findings(attached: attached, chains: chains.chains())
             if !linksChanged, inventory.isIntact(found) { return damage }
-            let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.links() }
+            let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.table() }
             guard let links else { return damage }
-            let repairs = inventory.repairs(found, LinkStack(links))
+            let repairs = inventory.repairs(found, LinkStack(table: links))
             if let report = chains.apply(repairs.chains, authors: authors).report { damage.reports.append(report) }
             damage.lostPorts = repairs.lost
             // Tunnel interfaces stay, for the ports that replace the lost ones.
             for port in repairs.lost { state.ports[port.value] = nil }
             if !damage.lostMeters { state.taken = repairs.taken }
             return damage
+        }
+    }
+
+    /// A port's interface has the datapath as its master, so the kernel announces its loss as a change of that link.
+    private func mayHaveLostPort(_ state: inout State) -> Bool {
+        guard let changed = state.audits.changedLinks(), let links = try? LinkCache.table() else { return true }
+        return state.ports.values.contains { port in
+            guard changed.contains(port.interface.index) else { return false }
+            let link = links[port.interface.index]
+            return port.interface.isOwn || link?.name != port.interface.name || link?.master != links[name]?.index
         }
     }
 

@@ -41,6 +41,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         var loss: Loss?
         /// Interfaces that another program detached, until that is reported.
         var taken: [String] = []
+        var audits = AuditSchedule()
         /// Interfaces with chains that a userspace engine left. Each chain guards its interface until openvswitch has it.
         var inheritedChains: Set<String> = []
     }

@@ -20,16 +20,20 @@ extension UserspaceDatapath {
             $0.audits.isDue(ports: ports.count, force: !authors.isEmpty, now: monotonicNanoseconds())
         }
         guard isAudit || linksChanged else { return damage }
-        let inventory = HostInventory(ports.compactMapValues(\.interface))
+        let changed = linksChanged ? state.withLock { $0.audits.changedLinks() } : nil
+        let inventory = HostInventory(
+            ports.compactMapValues {
+                $0.interface.flatMap { isAudit || changed?.contains($0.index) != false ? $0 : nil }
+            })
         let attached = inventory.interfaces.filter { number, interface in
             ports[number]?.descriptors.first.map { interfaceIndex(of: $0.number) } == interface.index
         }
         let found = HostInventory.Findings(
             attached: Set(attached.keys), chains: isAudit ? chains.chains() : inventory.expectedChains)
         if !linksChanged, inventory.isIntact(found) { return damage }
-        let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.links() }
+        let links = DroppedErrors.attempt("the datapath isn't repaired") { try LinkCache.table() }
         guard let links else { return damage }
-        let repairs = inventory.repairs(found, LinkStack(links))
+        let repairs = inventory.repairs(found, LinkStack(table: links))
         let (failures, report) = chains.apply(repairs.chains, authors: authors)
         state.withLock { state in
             for (number, port) in state.ports {

@@ -168,7 +168,9 @@ final class HostService: NodeService {
             if wishes.isEmpty, last?.wishes == wishes, reconciler.isIdle {
                 return progress.damage.show([], on: replica.alarms)
             }
-            var surroundings = surroundings(of: wishes, try reconciler.survey(), &progress)
+            let (bound, vital) = (topology.ports.bound(to: agent.host), agent.vitalInterfaces)
+            let state = try reconciler.survey { bound[$0] != nil && vital[$0] == nil }
+            var surroundings = surroundings(of: wishes, state, &progress)
             surroundings.otherHosts = areOthersKnown ? others.all : nil
             let isSame = last?.wishes == wishes && last?.surroundings == surroundings
             let plan = (isSame ? last : nil) ?? HostPlan(wishes, in: surroundings)

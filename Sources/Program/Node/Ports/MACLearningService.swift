@@ -98,16 +98,18 @@ final class MACLearningService: NodeService {
 
     /// Ports whose MAC was learned at another interface.
     private func outdated(_ topology: Topology, except pending: [PortPath: MACAddress]) -> [Port] {
-        topology.ports.bound(to: name).flatMap { interface, paths in
-            paths.compactMap { path in
+        var found: [Port] = []
+        for (interface, paths) in topology.ports.bound(to: name) {
+            for path in paths {
                 guard pending[path] == nil, var port = topology.ports[path], let learnedAt = port.learnedAt,
                     let mark = InterfaceMark(interface), !mark.matches(learnedAt)
-                else { return nil }
+                else { continue }
                 // 0: the port moved here together with its machine.
                 if learnedAt == 0 { port.learnedAt = mark.value } else { port.forgetMAC() }
-                return port
+                found.append(port)
             }
         }
+        return found
     }
 
     /// - Parameter state: the state that the changes are based on. Ports that were modified since aren't overwritten.
