@@ -136,6 +136,7 @@ struct ChangeEndpoints {
         let parsed = try? YAMLReader.parse(text, file: file)
         if let parsed, let tenant = call.caller.tenant {
             try refuseTooManyObjects(in: parsed, by: tenant, state.topology)
+            try call.refuseBGPSecrets(in: parsed["tenants"]?[tenant]?["routers"])
         }
         let manifest: Manifest
         do throws(ManifestError) {

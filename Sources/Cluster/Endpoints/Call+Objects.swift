@@ -23,9 +23,14 @@ extension Call {
     }
 
     /// Reads an object that is to replace the current one, with what clients don't send back of that.
-    package func object(_ key: ObjectKey, from value: Value, _ draft: inout Draft) throws(APIError) -> TopologyObject {
+    ///
+    /// - Parameter patch: what the client sent, if `value` is the result of a merge.
+    package func object(_ key: ObjectKey, from value: Value, patch: Value? = nil, _ draft: inout Draft) throws(APIError)
+        -> TopologyObject
+    {
         // Before reading, whose mistakes might tell about another tenant.
         try mayWrite(key.tenant)
+        if key.kind == Port.kind { try refuseBGPSecrets(in: patch ?? value) }
         let old = draft.old(key)
         let reading = Reading(.api)
         var object = TopologyObject(key, from: value, reading, in: draft.topology, besides: key.kind.ignoredKeys)

@@ -81,7 +81,7 @@ extension ObjectEndpoints {
                 if let problem = schema.problem(whole) {
                     throw APIError.invalid(key.label, problem, "correct the patch")
                 }
-                return try call.object(key, from: whole, &draft)
+                return try call.object(key, from: whole, patch: call.json, &draft)
             }
         }
     }

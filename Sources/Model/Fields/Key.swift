@@ -24,7 +24,7 @@ package struct Key: Sendable {
     /// Whether only operators see this field, or one inside it.
     package var hasSecrets: Bool
     /// The text that others see in place of this secret.
-    var placeholder: String?
+    package internal(set) var placeholder: String?
     /// `nil`: both dialects have the field.
     var onlyDialect: Dialect?
     package var requiredIn: [Dialect] = []
