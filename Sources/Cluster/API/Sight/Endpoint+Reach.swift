@@ -3,6 +3,7 @@ import Endpoints
 import Fields
 import Reachability
 import Store
+import Synchronization
 import Topology
 
 extension Endpoint {
@@ -17,11 +18,18 @@ extension Endpoint {
         ) { call in
             let topology = try await node.state(for: call).topology
             let tenant = try call.tenant
-            return try await node.search(for: call.caller) {
-                let ends = try ["from", "to"].map {
-                    try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
+            let hasLeft = Atomic(false)
+            return try await withTaskCancellationHandler {
+                try await node.search(for: call.caller) {
+                    let ends = try ["from", "to"].map {
+                        try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
+                    }
+                    return ReachAnswer(
+                        from: ends[0], to: ends[1], in: topology, tenant: tenant, viewer: call.caller.tenant,
+                        budget: Budget { hasLeft.load(ordering: .relaxed) })
                 }
-                return ReachAnswer(from: ends[0], to: ends[1], in: topology, tenant: tenant, viewer: call.caller.tenant)
+            } onCancel: {
+                hasLeft.store(true, ordering: .relaxed)
             }
         }
     }
