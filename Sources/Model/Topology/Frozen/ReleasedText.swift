@@ -90,9 +90,12 @@ package struct ChangeAuthor: Sendable, Equatable, CustomStringConvertible {
     package init(_ principal: Principal, origin: String?) { (self.principal, self.origin) = (principal, origin) }
 
     package init(stored text: String) {
-        let separator = text.firstRange(of: " (")
-        principal = Principal(String(text[..<(separator?.lowerBound ?? text.endIndex)]))
-        origin = separator.map { String(text[$0.upperBound...].dropLast()) }
+        let bytes = Array(text.utf8)
+        let end = bytes.indices.dropLast().first {
+            bytes[$0] == UInt8(ascii: " ") && bytes[$0 + 1] == UInt8(ascii: "(")
+        }
+        principal = Principal(String(decoding: bytes[..<(end ?? bytes.count)], as: UTF8.self))
+        origin = end.map { String(decoding: bytes[($0 + 2)...].dropLast(), as: UTF8.self) }
     }
 
     package var description: String { origin.map { "\(principal) (\($0))" } ?? principal.description }

@@ -6,12 +6,18 @@ import Wire
 /// Health checks would fill the lists of flows and connections. They come from the addresses of routers' monitor ports.
 extension String {
     var namesHealthCheck: Bool {
-        let words = split { " ,=[]".contains($0) }
-        return words.contains { PortPath($0)?.isMonitor == true }
-            || Port.monitorSources.map(\.address.description).contains { address in
-                words.contains { $0 == address || $0.hasPrefix(address + ":") }
-            }
+        // By bytes, because this runs for each of 100,000 flows.
+        Array(utf8).split(whereSeparator: Self.separators.contains).contains { word in
+            word.reversed().starts(with: Port.monitorName.utf8.reversed())
+                && PortPath(String(decoding: word, as: UTF8.self))?.isMonitor == true
+                || Self.monitorSources.contains {
+                    word.starts(with: $0) && [nil, UInt8(ascii: ":")].contains(word.dropFirst($0.count).first)
+                }
+        }
     }
+
+    private static let separators = Array(" ,=[]".utf8)
+    private static let monitorSources = Port.monitorSources.map { Array($0.address.description.utf8) }
 }
 
 extension StateAnswer {
