@@ -103,7 +103,10 @@ class Host:
     def start(self):
         with inside(self.name), open(f"{self.name}.log", "a") as log:
             command = [self.binary, "node", "--data", self.data, "--socket", self.socket]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+        # A scheduling group with the weight that the systemd unit has.
+        with contextlib.suppress(OSError):
+            Path(f"/proc/{self.process.pid}/autogroup").write_text("-10")
 
     def stop(self, how=signal.SIGKILL):
         """Waits for the exit, as systemd does."""
@@ -153,10 +156,7 @@ class Host:
         }
 
     def cost(self, job):
-        """The growth of `usage` during a job."""
-        before = self.usage()
-        job()
-        return {name: value - before[name] for name, value in self.usage().items()}
+        return costs([self], job)[0]
 
     def workload(self, name, address, **fields):
         """Creates a namespace with a veth pair to this host, and returns its port for a manifest."""
@@ -174,6 +174,13 @@ class Host:
 def cluster(binary, count, encrypt=False, disk=False):
     first = Host(binary, 1, "init --encrypt" if encrypt else "init", disk)
     return [first] + [Host(binary, n, "join " + first.cli("cluster token").split()[0], disk) for n in range(2, count + 1)]
+
+
+def costs(hosts, job):
+    """The growth of each host's `usage` during a job."""
+    before = {host: host.usage() for host in hosts}
+    job()
+    return [{name: value - before[host][name] for name, value in host.usage().items()} for host in hosts]
 
 
 def flaps(hosts):

@@ -111,8 +111,11 @@ def edits(binary, count=1500):
 
 
 def connections(binary, rate=200, lasting=18_000):
-    """What a host without workloads pays for connections of one client through VIPs, and for three health checks."""
-    h1, h2, h3 = rack.cluster(binary, 3, disk=True)
+    """What a host without workloads pays for connections of one client through VIPs, and for three health checks.
+
+    h1 has the client and h2 the server. Any host may run the health checks.
+    """
+    hosts = h1, h2, h3, _ = rack.cluster(binary, 4, disk=True)
     bridges = {
         "n1": {"subnet": "10.1.0.0/24", "ports": {"a": h1.workload("a", "10.1.0.11/24", security="g")}},
         "n2": {"subnet": "10.2.0.0/24", "ports": {"b": h2.workload("b", "10.2.0.12/24", security="g")}}}
@@ -138,7 +141,9 @@ def connections(binary, rate=200, lasting=18_000):
 
     load(60)
     before = h3.metrics()
-    report(f"{rate} connections a second", **rates(h3.cost(lambda: load(120))), memory_mb=h3.usage()["memory_mb"])
+    for host, cost in zip(hosts, rack.costs(hosts, lambda: load(120)), strict=True):
+        role = f"{host.name}, {host.metrics()['datapath_flows']:.0f} flows"
+        report(role, **rates(cost), memory_mb=host.usage()["memory_mb"])
     grown = h3.metrics() - before
     report(
         "", comparisons=grown["state_compared_total"], differed=grown['state_compared_total{outcome="differed"}'],
@@ -201,7 +206,7 @@ def main(binary, *wanted):
         PARTS[name](binary, *map(int, arguments))
         return
     for part in wanted or [*PARTS, "ports:25", "connections:0:0"]:
-        print(f"{part}: {PARTS[part.split(':')[0]].__doc__}", flush=True)
+        print(f"{part}: {PARTS[part.split(':')[0]].__doc__.splitlines()[0]}", flush=True)
         subprocess.run([*rack.ISOLATED, __file__, os.path.abspath(binary), part], check=True)
 
 
