@@ -60,4 +60,28 @@ struct SteadyStateTests {
         #expect(try journaled(origin.allRows(now: now)) == 0)
         #expect(try journaled(connect(2, isClosed: true, now: now)) == 1)
     }
+
+    @Test func `a restart doesn't reopen a connection that was closed long ago`() {
+        let (then, now) = (1000 * Self.second, 2800 * Self.second)
+        for (port, isClosed) in [(1, false), (2, false), (1, true)] as [(UInt16, Bool)] {
+            other.restore(connect(port, isClosed: isClosed, now: then), age: 1_800_000, now: now)
+        }
+        _ = other.expire(now: now)
+        #expect(other.connections(limit: 9) { _ in true }.map(\.tuple.sourcePort) == [2])
+    }
+
+    @Test func `one client gets 50,000 connections to a server through several VIPs`() throws {
+        var table = TranslationTable(seed: 1, limit: 1 << 20)
+        for number in 0..<50_000 as Range<UInt32> {
+            let original = ConnectionTuple(
+                source: IPAddress(IPv4Address(bits: 1)),
+                destination: IPAddress(IPv4Address(bits: 10 + number / 10_000)),
+                sourcePort: 40_000 + UInt16(number % 10_000), destinationPort: 80, ipProtocol: IPProtocol.tcp)
+            var translated = original
+            translated.destination = IPAddress(IPv4Address(bits: 2))
+            let port = table.port(keeping: translated, of: original, zone: Wire.Tag(bits: 7))
+            translated.sourcePort = try #require(port)
+            _ = table.note(original, translated.reversed, zone: Wire.Tag(bits: 7), isReturn: false, now: Self.second)
+        }
+    }
 }

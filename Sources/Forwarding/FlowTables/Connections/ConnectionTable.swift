@@ -177,8 +177,11 @@ package struct ConnectionTable: ~Copyable {
         let used = now > age ? now - age : 0
         let life = ConnectionLife(tuple.ipProtocol, milestones: milestones, used: used)
         records.stamps.follow(stamp.milliseconds, now: now)
-        // Rows of expired connections must not bring them back.
-        guard records.lifetimes(in: zone).isKnown(life, age: age) else { return .known }
+        // Rows of expired connections must not bring them back. But they end an older version, as when a journal is replayed.
+        guard
+            records.lifetimes(in: zone).isKnown(life, age: age)
+                || slot(hash, tuple, zone).map({ $0.pointee.stamp == stamp && $0.pointee.tuple == tuple }) == true
+        else { return .known }
         if let slot = slot(hash, tuple, zone) {
             records.last = Int32(truncatingIfNeeded: index[hash] ?? 0)
             let isOver = now >= records.expiry(slot.pointee)

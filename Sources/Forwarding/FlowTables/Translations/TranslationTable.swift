@@ -180,8 +180,12 @@ package struct TranslationTable: ~Copyable {
         let used = now > age ? now - age : 0
         let life = ConnectionLife(original.ipProtocol, milestones: milestones, used: used)
         records.stamps.follow(stamp.milliseconds, now: now)
-        // Rows of expired connections must not bring them back.
-        guard records.lifetimes(in: zone).isKnown(life, age: age) else { return [] }
+        // Rows of expired connections must not bring them back. But they end an older version, as when a journal is replayed.
+        guard
+            records.lifetimes(in: zone).isKnown(life, age: age)
+                || slot(first).map({ $0.pointee.stamp == stamp && $0.pointee.reply == reply && !isOver($0, now) })
+                    == true
+        else { return [] }
         if let slot = slot(first), slot.pointee.zone == zone, slot.pointee.original == original,
             slot.pointee.reply == reply
         {
