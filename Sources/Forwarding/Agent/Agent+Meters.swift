@@ -14,15 +14,17 @@ extension Agent {
         var specification: MeterSpecification
     }
 
-    /// Makes the meters that ports and mirrors here need. Call it before installing flows that use them. Unused meters go with the next
-    /// call, when no flow uses them any longer.
+    func removeMeters(_ unused: Set<MeterNumber>, _ control: inout Control) {
+        for meter in unused.intersection(control.staleMeters) {
+            DroppedErrors.unlessGone("a meter stays in the datapath") { try datapath.removeMeter(meter) }
+        }
+        control.staleMeters.removeAll(where: unused.contains)
+    }
+
+    /// Makes the meters that ports and mirrors here need. Call it before installing flows that use them. Unused meters stay until no flow uses them.
     ///
     /// - Returns: tags of the ports whose meters came or went.
     func reconcileMeters(_ control: inout Control) -> Set<Tag> {
-        for meter in control.staleMeters {
-            DroppedErrors.unlessGone("a meter stays in the datapath") { try datapath.removeMeter(meter) }
-        }
-        control.staleMeters = []
         control.meterProblem = nil
         var wanted: [MeterUse: MeterSpecification] = [:]
         for path in control.numbers.keys {

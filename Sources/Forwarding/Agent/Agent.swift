@@ -201,11 +201,11 @@ package final class Agent: Sendable {
     @available(*, noasync)
     package func close(_ ports: Set<PortPath>) {
         if ports.isEmpty { return }
-        let adopted = control.withLock { control in
+        control.withLock { control in
             control.withdrawn.formUnion(ports)
-            return publish(&control, changed: Set(ports.map(Tag.port)))
+            _ = publish(&control, changed: Set(ports.map(Tag.port)))
         }
-        for reply in adopted { _ = reply.take() }
+        awaitRevalidation()
     }
 
     /// The reason why a port that belongs on this host isn't bound; `nil` if it is.
@@ -300,6 +300,14 @@ package final class Agent: Sendable {
         collector?.end(endings, homes: control.withLock { $0.tracking.scope.homes }, now: monotonicNanoseconds())
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }
+        awaitRevalidation()
+    }
+
+    /// Waits until all flows follow the published epochs, then removes the meters that only older flows used.
+    private func awaitRevalidation() {
+        let unused = Set(control.withLock { $0.staleMeters })
+        _ = ask { PacketThread.Message.revalidated($0) }
+        if !unused.isEmpty { control.withLock { removeMeters(unused, &$0) } }
     }
 
     /// The ports whose binding to this host a change may affect, and those that couldn't be bound yet.

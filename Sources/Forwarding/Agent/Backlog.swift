@@ -17,9 +17,24 @@ struct Backlog {
         var reports: [FlowReport]?
     }
 
+    /// Why a flow is invalid. Each cause has a queue, so that a failover doesn't wait behind a large change.
+    enum Cause { case topology, state }
+
+    struct ByCause<Value> {
+        private var topology: Value
+        private var state: Value
+
+        init(_ value: Value) { (topology, state) = (value, value) }
+
+        subscript(_ cause: Cause) -> Value {
+            get { cause == .topology ? topology : state }
+            _modify { if cause == .topology { yield &topology } else { yield &state } }
+        }
+    }
+
     /// Flows to re-evaluate, each at most once. They forward as before until their turn.
-    var invalid: Deque<FlowID> = []
-    /// The number of flows that have left ``invalid``.
+    var invalid = ByCause(Deque<FlowID>())
+    /// The number of flows that have left the queue for topology changes.
     private var revalidated = 0
     private var waiters: Deque<(position: Int, reply: BlockingPromise<Bool>)> = []
     /// Flows of an earlier run that are still to be re-evaluated.
@@ -42,7 +57,8 @@ struct Backlog {
     private var nextSlice: UInt64 = 0
 
     var isEmpty: Bool {
-        invalid.isEmpty && inherited == nil && sweep == nil && requests.isEmpty && expiryStep == nil
+        invalid[.topology].isEmpty && invalid[.state].isEmpty && inherited == nil && sweep == nil && requests.isEmpty
+            && expiryStep == nil
             && announcements.isEmpty
     }
     var nextWake: UInt64 { isEmpty ? .max : nextSlice }
@@ -59,11 +75,11 @@ struct Backlog {
 
     /// Replies once the flows that are invalid now have been re-evaluated.
     mutating func notifyWhenValid(_ reply: BlockingPromise<Bool>) {
-        waiters.append((revalidated + invalid.count, reply))
+        waiters.append((revalidated + invalid[.topology].count, reply))
     }
 
-    mutating func removeInvalid(_ count: Int) {
-        revalidated += count
-        if count == invalid.count { invalid = [] } else { invalid.removeFirst(count) }
+    mutating func removeInvalid(_ count: Int, for cause: Cause) {
+        if cause == .topology { revalidated += count }
+        if count == invalid[cause].count { invalid[cause] = [] } else { invalid[cause].removeFirst(count) }
     }
 }

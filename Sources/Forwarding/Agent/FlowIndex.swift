@@ -25,8 +25,10 @@ struct FlowRecord {
     /// The first tag that belongs to a connection, in the list of own tags; -1: none.
     var firstOwn: Int32 = -1
     var isLive = true
-    /// Whether it waits in ``Backlog/invalid``.
-    var isQueued = false
+    /// Whether it waits in a queue of the ``Backlog``.
+    var isQueued = Backlog.ByCause(false)
+    /// Whether its simulation took more than ``AgentLimits/freeRuleSteps``.
+    var isExpensive = false
     /// The share that counts it; `nil` for flows of tunnels.
     var tenantShare: TenantShare?
 }
@@ -111,7 +113,8 @@ struct FlowIndex: ~Copyable {
     /// common instance.
     mutating func put(
         _ flow: inout Flow, sample: FlowKey, now: UInt64, isStanding: Bool, tags: [Tag], own: [Tag] = [],
-        drop: DropReason? = nil, account: FlowAccount? = nil, share tenantShare: TenantShare? = nil
+        drop: DropReason? = nil, account: FlowAccount? = nil, share tenantShare: TenantShare? = nil,
+        isExpensive: Bool = false
     ) {
         let set = self.set(of: tags)
         flow.actions = share(flow.actions, set)
@@ -138,6 +141,7 @@ struct FlowIndex: ~Copyable {
             link(slot, set)
             countFlow(sample.inPort, 1)
         }
+        records[slot].pointee.isExpensive = isExpensive
         records[slot].pointee.drop = drop
         records[slot].pointee.account = account
         linkOwn(slot, own)
@@ -190,8 +194,8 @@ struct FlowIndex: ~Copyable {
     }
 
     /// Returns whether that changed the flow's mark.
-    func setQueued(_ isQueued: Bool, _ id: FlowID) -> Bool {
-        find(id).map { exchange(&records[$0].pointee.isQueued, with: isQueued) != isQueued } ?? false
+    func setQueued(_ isQueued: Bool, _ id: FlowID, for cause: Backlog.Cause) -> Bool {
+        find(id).map { exchange(&records[$0].pointee.isQueued[cause], with: isQueued) != isQueued } ?? false
     }
 
     mutating func trim() {

@@ -3,27 +3,31 @@ import Datapath
 import DequeModule
 import Fabric
 import FlowState
+import FlowTables
 import Linux
+import Topology
 import Wire
 
 /// Revalidation, counters and expiry, in the slices of a ``Backlog``.
 extension PacketThread {
     /// Re-evaluates some flows now and queues the rest. So the flows of one connection never wait behind a large change.
-    func revalidate(_ tags: Set<Tag>, portsChanged: Bool = false, _ thread: any DatapathThread) {
+    func revalidate(
+        _ tags: Set<Tag>, for cause: Backlog.Cause, portsChanged: Bool = false, _ thread: any DatapathThread
+    ) {
         var first: [FlowID] = []
-        var queue = exchange(&backlog.invalid, with: [])
+        var queue = exchange(&backlog.invalid[cause], with: [])
         flows.visit(with: tags) { record in
             if first.count < AgentLimits.flowsPerStep {
                 first.append(record.id)
-            } else if !exchange(&record.isQueued, with: true) {
+            } else if !exchange(&record.isQueued[cause], with: true) {
                 queue.append(record.id)
             }
             return true
         }
-        backlog.invalid = consume queue
+        backlog.invalid[cause] = consume queue
         if portsChanged { reportHandshakes(of: first, thread) }
-        for id in first.dropFirst(decideAgain(first, thread)) where flows.setQueued(true, id) {
-            backlog.invalid.append(id)
+        for id in first.dropFirst(decideAgain(first, thread)) where flows.setQueued(true, id, for: cause) {
+            backlog.invalid[cause].append(id)
         }
     }
 
@@ -36,7 +40,9 @@ extension PacketThread {
     func workOnBacklog(_ thread: any DatapathThread) {
         if backlog.sliceEnd > 0 {
             repeat {
-                revalidateNext(thread)
+                inheritNext(thread)
+                revalidateNext(.state, thread)
+                revalidateNext(.topology, thread)
                 sweepNext(thread)
                 announceNext(thread)
                 if index == 0 { expireNext() }
@@ -45,18 +51,21 @@ extension PacketThread {
         backlog.endSlice(now: clock())
     }
 
-    private func revalidateNext(_ thread: any DatapathThread) {
+    private func inheritNext(_ thread: any DatapathThread) {
         if let (all, use) = backlog.inherited {
             let step = AgentLimits.flowsPerStep
             backlog.inherited = all.count > step ? (all.dropFirst(step), use) : nil
             inherit(Array(all.prefix(step)), use: use, thread)
         }
-        if backlog.invalid.isEmpty { return }
-        let ids = Array(backlog.invalid.prefix(AgentLimits.flowsPerStep))
+    }
+
+    private func revalidateNext(_ cause: Backlog.Cause, _ thread: any DatapathThread) {
+        if backlog.invalid[cause].isEmpty { return }
+        let ids = Array(backlog.invalid[cause].prefix(AgentLimits.flowsPerStep))
         reportHandshakes(of: ids, thread)
         let done = decideAgain(ids, thread)
-        for id in ids.prefix(done) { _ = flows.setQueued(false, id) }
-        backlog.removeInvalid(done)
+        for id in ids.prefix(done) { _ = flows.setQueued(false, id, for: cause) }
+        backlog.removeInvalid(done, for: cause)
     }
 
     private func announceNext(_ thread: any DatapathThread) {
@@ -98,7 +107,12 @@ extension PacketThread {
 
     private func finish(_ sweep: Backlog.Sweep) {
         // The longer a sweep takes, the less often it runs. But connections must hear from their flows well within their lifetimes.
-        backlog.nextReading = sweep.started + min(sweep.busy * AgentLimits.expiryShare, AgentLimits.idleNanoseconds / 2)
+        let lifetime = epoch.fabric.topology.settings.values.lazy.map(ConnectionLifetimes.init).reduce(
+            AgentLimits.idleNanoseconds
+        ) {
+            min($0, $1.tcpEstablished, $1.unanswered, $1.udp, $1.icmp, $1.other)
+        }
+        backlog.nextReading = sweep.started + min(sweep.busy * AgentLimits.expiryShare, lifetime / 2)
         backlog.nextSweep = max(backlog.nextReading, sweep.started + AgentLimits.expiryIntervalNanoseconds)
         trafficLog.advance(to: now)
         for request in sweep.requests { reply(to: request, flows: sweep.reports ?? []) }

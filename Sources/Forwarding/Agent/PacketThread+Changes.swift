@@ -26,11 +26,12 @@ extension PacketThread {
             switch message {
             case .epoch(let epoch, let changed, let reply):
                 adopt(epoch, changed, thread)
-                if let reply { backlog.notifyWhenValid(reply) }
+                reply?.put(true)
+            case .revalidated(let reply): backlog.notifyWhenValid(reply)
             case .invalidate(let tags):
                 // Take the parked packets out first: re-evaluated flows may start to wait for the same neighbors again.
                 let parked = neighborQueue.take(tags)
-                revalidate(tags, thread)
+                revalidate(tags, for: .state, thread)
                 resume(parked, thread)
                 decide(stateQueryQueue.take(tags), isOver: false, thread)
                 for tag in undecided.isEmpty ? [] : tags {
@@ -102,7 +103,7 @@ extension PacketThread {
         counts.adopt(epoch.fabric, changed: changed)
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
         noteAdvertisements()
-        revalidate(changed, portsChanged: hasOtherPorts, thread)
+        revalidate(changed, for: .topology, portsChanged: hasOtherPorts, thread)
         if installsStanding { installStanding(thread) }
         releaseStrays(thread)
         resume(neighborQueue.takeAll(), thread)
@@ -180,7 +181,10 @@ extension PacketThread {
             guard let slot = flows.find(id) else { continue }
             let record = flows[slot]
             // Packets for a port that isn't here are held for a while. That needs an upcall, so there must be no flow.
-            guard epoch.ingress(record.sample.inPort) != nil, epoch.absentPort(of: record.sample) == nil else {
+            // An expensive flow is left to its next packet, which is charged to its tenant.
+            guard epoch.ingress(record.sample.inPort) != nil, epoch.absentPort(of: record.sample) == nil,
+                !record.isExpensive || record.isStanding
+            else {
                 remove(id, thread)
                 continue
             }

@@ -19,6 +19,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     package enum Message: Sendable {
         /// A new topology and its datapath ports. Flows with the changed tags may be wrong.
         case epoch(Epoch, changed: Set<Tag>, adopted: BlockingPromise<Bool>? = nil)
+        /// Reply once the flows follow all epochs so far.
+        case revalidated(BlockingPromise<Bool>)
         /// The flows with these tags may be wrong.
         case invalidate(Set<Tag>)
         /// All other hosts have reported that they have no state with these tags.
@@ -255,7 +257,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         flows.put(
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
-            account: account, share: share)
+            account: account, share: share, isExpensive: simulator.ruleSteps > AgentLimits.freeRuleSteps)
         noteConnections(of: flow.id)
         noteMissed(of: flow.id)
     }

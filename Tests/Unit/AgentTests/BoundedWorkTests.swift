@@ -72,7 +72,8 @@ struct BoundedWorkTests {
         let isAcknowledged = Atomic(false)
         let waiter = try NamedThread("waiter") { isAcknowledged.store(adopted.take(), ordering: .relaxed) }
         scene.tick(by: 300_000)
-        scene.thread.post(.epoch(scene.thread.epoch, changed: [.port(sender.path)], adopted: adopted))
+        scene.thread.post(.epoch(scene.thread.epoch, changed: [.port(sender.path)]))
+        scene.thread.post(.revalidated(adopted))
         while !isAcknowledged.load(ordering: .relaxed), scene.thread.counters.simulated < 10_000 { scene.wake() }
         waiter.join()
         #expect(scene.thread.counters.simulated == 10_000)
@@ -110,5 +111,18 @@ struct BoundedWorkTests {
         let scene = scene(captures.addingMirrors(to: next), frames: 1)
         let copies = scene.thread.simulator.verdict.copies
         #expect(copies.count == 16 + 1 + 5 && scene.thread.counters.lostCopies == 4)
+    }
+
+    @Test func `a container is announced to many ports in slices`() {
+        let scene = scene(topology, frames: 0)
+        let announcement = ContainerAnnouncement(
+            frames: [Frame.reverseARP(for: sender.mac)], ports: .init(repeating: .port(sender.path), count: 4000))
+        var copies: Int { scene.datapath.sent.map(\.actions.count).reduce(0, +) }
+        scene.tick(by: 300_000)
+        scene.thread.post(.announceContainers([announcement]))
+        scene.wake()
+        #expect(copies < 1000)
+        for _ in 0..<200 { scene.wake() }
+        #expect(copies == 4000)
     }
 }

@@ -371,4 +371,49 @@ import Wire
         }
         #expect(concerned > scaled(100), "too few flows were concerned: \(concerned)")
     }
+
+    @Test(arguments: [AddressFamily.ipv4, .ipv6])
+    func `an edit of an address group invalidates the flows that it concerns, and spares most`(_ family: AddressFamily)
+        throws
+    {
+        var random = SeededRandom(seed: SeededRandom.seed)
+        func ip() -> IPAddress {
+            let (first, last) = (Int.random(in: 32...39, using: &random), Int.random(in: 1...3, using: &random))
+            return address(family == .ipv4 ? "\(first).0.0.\(last)" : "\(first)00::\(last)")
+        }
+        var old = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                addressGroups: { g: [99.0.0.1] }
+                chains: { c: [{ sourceGroup: g, action: drop }] }
+                bridges: { b: { inbound: c, ports: { a: { host: h1, interface: tap1 }, b: { host: h1, interface: tap2 } } } }
+            """)
+        let (group, ports) = (DevicePath(tenant: "t", name: "g"), old.ports(of: DevicePath(tenant: "t", name: "b")))
+        var (concerned, spared) = (0, 0)
+        for _ in 0..<300 {
+            var new = old
+            let members = (old.addressGroups[group]?.members ?? []).sorted()
+            let added = Prefix(
+                ip(), length: [6, 8, 24, family.width, family.width][Int.random(in: 0..<5, using: &random)])
+            new.addressGroups[group]?.members.formSymmetricDifference([
+                members.count > 2 ? members[Int.random(in: 0..<3, using: &random)] : added
+            ])
+            let tags = TopologyDifference(from: old, to: new).tags(from: old, to: new)
+            let hosts = [old, new].map { TestHost(topology: $0, state: TableState()) }
+            for source in (0..<10).map({ _ in ip() }) {
+                var key = FlowKey()
+                (key.etherSource, key.etherDestination) = (ports[0].mac, ports[1].mac)
+                (key.etherType, key.ipProtocol) = (family == .ipv4 ? EtherType.ipv4 : EtherType.ipv6, IPProtocol.udp)
+                key.ipSourceWords = (source.high, source.low)
+                let verdicts = hosts.map { $0.decide(key, at: $0.fabric.localPorts[0]) }
+                let (isSame, isSpared) = (verdicts[0].drop == verdicts[1].drop, tags.isDisjoint(with: verdicts[0].tags))
+                try #require(isSame || !isSpared, "\(source), \(members)")
+                (concerned, spared) = (concerned + (isSame ? 0 : 1), spared + (isSpared ? 1 : 0))
+            }
+            old = new
+        }
+        #expect(concerned > 50 && spared > 1000)
+    }
 }

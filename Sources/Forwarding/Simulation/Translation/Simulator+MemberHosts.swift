@@ -51,7 +51,7 @@ extension Simulator {
         guard own.attachment == .peer else { return index }
         let near = portRecords[Int(own.peer)]
         if near.isRouter { return own.peer }
-        if let declared = fabric.neighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
+        if let declared = declaredNeighbor(bridge: near.device, vlan: near.vlan, address: address), !declared.isShared {
             return declared.owner
         }
         return whereabouts(address, own, near)
