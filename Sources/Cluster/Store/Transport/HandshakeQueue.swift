@@ -44,13 +44,15 @@ struct HandshakeQueue<Key: Hashable> {
         (active[key], connectedAt[key]) = (now + Self.handshakeNanoseconds, now)
     }
 
+    /// A handshake takes two round trips, which are no sign of overload.
+    mutating func allow(roundTrip: UInt64, for key: Key) { connectedAt[key]? += 2 * roundTrip }
+
     mutating func failed(_ key: Key) { (active[key], connectedAt[key]) = (nil, nil) }
 
     /// The slower the handshake was, the longer other attempts pause.
     mutating func completed(_ key: Key, now: UInt64) {
         active[key] = nil
-        let excess =
-            max(now - (connectedAt.removeValue(forKey: key) ?? now), Self.promptNanoseconds) - Self.promptNanoseconds
+        let excess = now - min(now, (connectedAt.removeValue(forKey: key) ?? now) + Self.promptNanoseconds)
         pauseEnd = max(pauseEnd, now + min(8 * excess, Self.maxPauseNanoseconds))
     }
 

@@ -141,6 +141,10 @@ final class PeerLink {
                         link.lanes[index].channel = channel
                         link.transport.handshakes.connected(
                             .init(node: link.id, index: index), now: NIODeadline.now().uptimeNanoseconds)
+                        (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess {
+                            bound.value.transport.handshakes.allow(
+                                roundTrip: UInt64($0.tcpi_rtt) * 1000, for: .init(node: bound.value.id, index: index))
+                        }
                     } else {
                         channel.close(promise: nil)
                     }

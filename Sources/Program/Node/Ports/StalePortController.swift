@@ -44,8 +44,9 @@ struct StalePortController: NodeService, Reconciler {
     }
 
     /// The `keep` of the ports whose interfaces are gone, by interface.
-    private func missing(_ ports: [Port]) -> [String: UInt32] {
-        let links = ports.contains { $0.keep == 0 } ? try? LinkCache.links() : nil
+    private func missing(_ ports: [Port], links: () throws -> [RouteNetlink.Link] = LinkCache.links) -> [String: UInt32]
+    {
+        let links = ports.contains { $0.keep == 0 } ? try? links() : nil
         let unmarked = Set(
             (links ?? []).filter { $0.alias != PortCollector.alias && Veth(named: $0.name) == nil }.map(\.name))
         var found: [String: UInt32] = [:]
@@ -61,7 +62,11 @@ struct StalePortController: NodeService, Reconciler {
     private func collect(_ interface: String) async throws {
         let place = HostInterface(host: name, interface: interface)
         let outcome = await replica.write(from: .confirmed) { draft in
-            draft.edit { missing($0.base.port(at: place).map { [$0] } ?? []).isEmpty ? nil : $0.release(place) }
+            // Not from the cache: the kernel doesn't announce the alias of a link that is down.
+            draft.edit {
+                missing($0.base.port(at: place).map { [$0] } ?? [], links: { try RouteNetlink().links() }).isEmpty
+                    ? nil : $0.release(place)
+            }
         }
         // After an unknown outcome the next round finds the port again, or doesn't.
         guard let port = try outcome.get().result else { return }
