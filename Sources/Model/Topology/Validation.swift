@@ -48,6 +48,8 @@ extension Topology {
     ///
     /// - Parameter deletes: whether the tenants lose their other objects, which such ports may need.
     package func problems(besideOwnedPortsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
+        let oversize = routers.values.compactMap(\.oversizeProblem)
+        if !oversize.isEmpty { return oversize }
         var (whole, owners): (Topology, [String: String]) = (self, [:])
         let devices = cluster.ports.ownedCounts.keys.filter { tenants.contains($0.tenant) }
         for var port in devices.flatMap({ cluster.ports.ports(of: $0) }) {

@@ -61,6 +61,7 @@ struct GrowthRun: ParsableArguments {
         let reading = Reading(.api)
         for (key, value) in objects { topology[key] = TopologyObject(key, from: value, reading, in: sample) }
         return reading.mistakes.isEmpty
+            && objects.allSatisfy { topology[$0.key]?.as(Router.self)?.oversizeProblem == nil }
             && topology.problems(after: TopologyDifference(from: sample, to: topology)).isEmpty ? topology : nil
     }
 

@@ -25,6 +25,11 @@ struct LinearValidationTests {
                 ranges[..<place].contains { $0.first <= own.last && own.first <= $0.last }
             }
             #expect(ranges.overlapsEarlier == expected)
+            let ports = (0..<8).map { _ in
+                PortRange(.random(in: 0...20, using: &random), .random(in: 0...20, using: &random))
+            }
+            let first = ports.map { own in ports.firstIndex { $0.first <= own.last && own.first <= $0.last } ?? .max }
+            #expect(ports.firstOverlaps == first)
         }
     }
 

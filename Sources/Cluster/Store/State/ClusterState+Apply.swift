@@ -189,8 +189,13 @@ extension ClusterState {
             return .failed(.conflict, [Problem("tenant \(tenant)", reason, remedy: "decide again")])
         }
         let difference = TopologyDifference(change.objects.all)
-        let problems = topology.problems(after: difference, isUndo: change.isUndo)
-        return problems.isEmpty ? nil : .failed(.invalid, Array(problems.prefix(ClusterState.problemLimit)))
+        var problems = Array(topology.problems(after: difference, isUndo: change.isUndo).prefix(Self.problemLimit))
+        // Every node stores the refusal, and a remedy may list all networks of a router.
+        for index in problems.indices
+        where format >= Transaction.tenantPinFormat && problems[index].remedy.utf8.count > 4096 {
+            problems[index].remedy = String(decoding: problems[index].remedy.utf8.prefix(4096), as: UTF8.self) + "..."
+        }
+        return problems.isEmpty ? nil : .failed(.invalid, problems)
     }
 
     /// Maximum problems reported per transaction.

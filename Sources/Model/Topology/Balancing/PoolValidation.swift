@@ -63,6 +63,18 @@ extension Topology {
         }
     }
 
+    /// For each VIP, the first one with its address, protocol and one of its ports. That may be the VIP itself.
+    private static func firstRivals(in list: [VirtualAddress]) -> [Int] {
+        var rivals = Array(list.indices)
+        for places in Dictionary(grouping: list.indices, by: { "\(list[$0].ipProtocol) \(list[$0].address)" }).values {
+            let owners = places.flatMap { repeatElement($0, count: list[$0].ports.count) }
+            for (owner, first) in zip(owners, places.flatMap { list[$0].ports }.firstOverlaps) where first != .max {
+                rivals[owner] = min(rivals[owner], owners[first])
+            }
+        }
+        return rivals
+    }
+
     func checkVirtualAddresses(of router: Router, _ found: inout [Problem]) {
         let list = router.translation.virtual
         if list.count > VirtualAddress.perRouter {
@@ -73,9 +85,9 @@ extension Topology {
         let floating = Set(router.translation.floating.map(\.address))
         let addresses = Set(list.map(\.address))
         var ids: Set<String> = []
-        var taken: [IPAddress: [(id: String, ipProtocol: UInt8, ports: [PortRange])]] = [:]
+        let rivals = Self.firstRivals(in: list)
         var loops: [String: PoolMember?] = [:]
-        for virtual in list {
+        for (place, virtual) in list.enumerated() {
             let name = "\(router.path) virtual address \(virtual.id)"
             func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if !ids.insert(virtual.id).inserted {
@@ -102,15 +114,9 @@ extension Topology {
                     problem("port 0 isn't valid", "begin at 1")
                 }
             }
-            let ports = Array(virtual.ports)
-            let rival = taken[virtual.address]?.first { other in
-                other.ipProtocol == virtual.ipProtocol
-                    && ports.contains { own in other.ports.contains { own.first <= $0.last && $0.first <= own.last } }
+            if rivals[place] < place {
+                problem("is asked by the same port as \(list[rivals[place]].id)", "give each port to one of them")
             }
-            if let other = rival {
-                problem("is asked by the same port as \(other.id)", "give each port to one of them")
-            }
-            taken[virtual.address, default: []].append((virtual.id, virtual.ipProtocol, ports))
             guard let pool = pools[DevicePath(tenant: router.path.tenant, name: virtual.pool)] else {
                 problem(
                     "pool \(virtual.pool) does not exist",

@@ -55,3 +55,23 @@ extension [DHCPRange] {
         }
     }
 }
+
+extension [PortRange] {
+    /// For each range, the position of the first one that overlaps it; `Int.max` if none does.
+    var firstOverlaps: [Int] {
+        // Sweeps over the ends. A Fenwick tree, ordered by descending end, has the ranges that have started.
+        let ends = map { $0.last }.sorted(by: >)
+        func rank(_ port: UInt16) -> Int { ends.indices.partitionPoint { ends[$0] >= port } }
+        var (tree, first) = ([Int](repeating: .max, count: count + 1), [Int](repeating: .max, count: count))
+        var pending = indices.sorted { self[$0].first > self[$1].first }
+        for own in indices.sorted(by: { self[$0].last < self[$1].last }) {
+            while let other = pending.last, self[other].first <= self[own].last {
+                var node = rank(self[pending.removeLast()].last)
+                while node <= count { (tree[node], node) = (Swift.min(tree[node], other), node + (node & -node)) }
+            }
+            var node = rank(self[own].first)
+            while node > 0 { (first[own], node) = (Swift.min(first[own], tree[node]), node & (node - 1)) }
+        }
+        return first
+    }
+}

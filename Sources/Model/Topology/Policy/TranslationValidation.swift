@@ -4,7 +4,6 @@ import Wire
 /// Validation of a router's translations.
 extension Topology {
     func checkTranslation(of router: Router, _ found: inout [Problem]) {
-        if let problem = router.oversizeProblem { return found.append(problem) }
         let translation = router.translation
         if translation.rules.count > Translation.rulesPerRouter {
             found.add(
