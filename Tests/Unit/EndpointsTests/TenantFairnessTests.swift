@@ -134,6 +134,10 @@ struct TenantFairnessTests {
             await site.client(.tenant("acme")).call("PUT", "/v1/ports/acme/b/vm", [:])
             await #expect(throws: APIError.self) { try await site.takeBack(revision, trial) }
             #expect(site.topology.tenants == ["acme", "other"])
+            await site.client(.tenant("beta")).call("PUT", "/v1/bridges/beta/b", [:])
+            await #expect(throws: APIError.self) { try await site.takeBack(revision, trial) }
+            #expect(site.topology.tenants.contains("beta"))
+            await site.client(.tenant("beta")).call("DELETE", "/v1/bridges/beta/b")
             await site.client(.tenant("acme")).call("DELETE", "/v1/ports/acme/b/vm")
             try await site.takeBack(revision, trial)
             #expect(site.topology.tenants == ["other"] && site.replica.state.trials.isEmpty)
@@ -144,13 +148,32 @@ struct TenantFairnessTests {
         try await Site.with(Self.manifest) { site in
             let start = site.topology.revision
             for version in 0..<40 {
-                let members = (0..<10_000).map { Value.string("10.\(version).\($0 / 100).\($0 % 100 * 2)") }
+                let members = (0..<4000).map { Value.string("fd00:\(version)::\(2 * $0)") }
                 await site.client(.operator).call(
                     "PUT", "/v1/address-groups/acme/blocked", ["addresses": .array(members)])
             }
             if case .changes(let kept) = site.replica.history.changes(after: start) {
                 Issue.record("\(kept.count) versions")
             }
+        }
+    }
+
+    @Test func `a tenant's export applies after a source of an operator's mirror was deleted`() async throws {
+        try await Site.with(
+            "tenants: { acme: { bridges: { n: { ports: { a: {}, b: {} } } }, mirrors: { m: { from: [n/a, n/b], to: gre 203.0.113.9 key 7 } } } }"
+        ) { site in
+            let acme = site.client(.tenant("acme"))
+            try #require(await acme.call("DELETE", "/v1/ports/acme/n/b").status == 200)
+            #expect(await acme.apply(acme.call("GET", "/v1/export").text).status == 200)
+        }
+    }
+
+    @Test func `a tenant's deletion of a container's port is no automatic change`() async throws {
+        try await Site.with(Self.manifest) { site in
+            let created = await site.client(.operator).call("PUT", "/v1/ports/acme/net/c", ["owner": "cni"])
+            try #require(created.status == 201)
+            await site.client(.tenant("acme")).call("DELETE", "/v1/ports/acme/net/c")
+            #expect(site.replica.state.changeLog[site.topology.revision]?.isAutomatic == false)
         }
     }
 }

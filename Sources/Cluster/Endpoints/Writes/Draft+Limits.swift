@@ -27,14 +27,13 @@ extension Draft {
                 throw .overLimit(limit, of: tenant, usage, most, "delete some")
             }
         }
-        try checkStorageQuota(of: tenant)
     }
 
     /// Refuses objects that would take the Raft log or a packet too long, whoever writes them.
-    func refuseExpensiveObjects() throws(APIError) {
+    func refuseExpensiveObjects(allowingJumps: Bool) throws(APIError) {
         var tenants: Set<String> = []
         for (key, object) in changed where key.kind != Port.kind {
-            if key.kind == Chain.kind { tenants.insert(key.path.tenant) }
+            if key.kind == Chain.kind, !allowingJumps { tenants.insert(key.path.tenant) }
             if let problem = object?.as(Router.self)?.oversizeProblem { throw APIError(.invalid, [problem]) }
         }
         if tenants.isEmpty { return }
@@ -44,7 +43,7 @@ extension Draft {
     }
 
     /// Covers all fields, also the lists that `entries` doesn't count.
-    private func checkStorageQuota(of tenant: String) throws(APIError) {
+    func checkStorageQuota(of tenant: String) throws(APIError) {
         guard let quota = topology.storageQuota(of: tenant) else { return }
         let growth = changed.reduce(0) { $0 + ($1.value?.quotaBytes ?? 0) - (topology[$1.key]?.quotaBytes ?? 0) }
         guard growth > 0, case let usage = state.tenants[tenant].quotaBytes + growth, usage > quota else { return }

@@ -11,7 +11,10 @@ extension Draft {
     mutating func check(for call: Call) throws(APIError) {
         let keys = changed.keys.sorted()
         for key in keys { try call.mayWrite(key.tenant) }
-        try refuseExpensiveObjects()
+        // A rollback or a restored backup may have objects that are older than the limits on work and storage.
+        let isRollback = call.caller.name == Topology.cluster
+        try refuseExpensiveObjects(
+            allowingJumps: isRollback || call.caller.tenant == nil && call.query["force"] == "true")
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
             try refuseUselessTunnels()
@@ -26,6 +29,7 @@ extension Draft {
         }
         for key in keys { try refuseHiddenSecret(key) }
         try bound(byLimitsOf: tenant)
+        if !isRollback { try checkStorageQuota(of: tenant) }
         try refuseUngrantedAddresses(call.caller)
         try refuseContestedAddresses(for: tenant)
         try refuseCollidingNames()

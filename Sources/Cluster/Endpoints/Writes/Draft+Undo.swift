@@ -31,8 +31,9 @@ extension Draft {
             throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
         }
         let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }.filter {
-            part == nil || part == $0.key.tenant ?? ""
+            part == nil || part == $0.part
         }
+        if part != nil, try isRolledBack(Set(own.map(\.key)), after: revision) { return [] }
         let inverses = own.map { $0.inverse(in: topology) }
         let collisions = zip(own, inverses).filter { $1 == nil }.prefix(20).map { change, _ in
             Problem(
@@ -51,6 +52,25 @@ extension Draft {
         if state.trials[revision] != nil { add(.endTrial(revision)) }
         return changes
     }
+
+    /// A part is rolled back once: its tenant may make the same change again.
+    private func isRolledBack(_ keys: Set<ObjectKey>, after revision: UInt64) throws -> Bool {
+        try keys.contains { state.version(of: $0)?.created ?? 0 > revision }
+            || state.changeLog.revisions.contains {
+                guard $0 > revision, let record = state.changeLog[$0], record.author.principal == .cluster else {
+                    return false
+                }
+                return try !record.changes(where: keys.contains).isEmpty
+            }
+    }
+}
+
+extension ObjectChange {
+    /// The tenant with whose objects it is rolled back. Both ends of a link go together, with the router's tenant.
+    fileprivate var part: String {
+        let port = (after ?? before)?.as(Port.self)
+        return (port?.kind == .bridge ? port?.peer?.device.tenant : nil) ?? key.tenant ?? ""
+    }
 }
 
 extension ReplicatedNode {
@@ -65,7 +85,7 @@ extension ReplicatedNode {
         }
         do { try await undo(part: nil) } catch let conflict as APIError {
             // One tenant's later change must not keep the others' objects.
-            let parts = Set(try replica.state.changeLog[revision]?.changes().map { $0.key.tenant ?? "" } ?? [])
+            let parts = Set(try replica.state.changeLog[revision]?.changes().map(\.part) ?? [])
             for part in parts.sorted() where parts.count > 1 && !Task.isCancelled { try? await undo(part: part) }
             throw conflict
         }

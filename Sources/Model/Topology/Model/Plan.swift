@@ -62,6 +62,12 @@ package struct Plan: Sendable, Equatable {
                 continue
             }
             if before == after { continue }
+            // An export omits a mirror's deleted sources, and its tenant may not change an operator's mirror.
+            if let old = before.as(Mirror.self), old.reservedDeletion != nil,
+                old.exported(from: current) == after.as(Mirror.self)
+            {
+                continue
+            }
             items.append(Item(action: .update, key: key, object: after, changes: Plan.changes(before, after)))
         }
         if removes {
