@@ -67,6 +67,7 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
             self.init(failure, [error.problem])
             type = error.kind.rawValue
         case ThreadUnavailable.full: self.init(503, "busy", "Too many requests at once", "\(error)")
+        case is CancellationError: self.init(503, "busy", "Cancelled", "the client closed its side of the connection")
         case ThreadUnavailable.finished: self.init(StoreRefusal.stopped("it is shutting down"))
         case let error as StoreRefusal:
             switch error {

@@ -131,7 +131,7 @@ package struct HostPlan: Sendable {
         }
         let targets = Transit.families.compactMap { family in usable.first { $0.family == family } }
         if entrance.isLocal { localTargets[mark, default: []].formUnion(targets) }
-        let inside = wishes.ways.first { $0.bound == entrance.pair }?.inside ?? []
+        let inside = wishes.ways.first { $0.bound == entrance.pair }?.routed ?? []
         // Any other address would lead back out, to a server that then sees the host as its client.
         let routed = targets.filter { target in entrance.machine == nil || inside.contains { $0.contains(target) } }
         let others = taken.filter { $0.owner != entrance.owner }

@@ -16,7 +16,9 @@ package struct HostWishes: Sendable, Equatable {
         var families: Set<AddressFamily>
         var reach: [Reach]
         /// Destinations that the router may send elsewhere than to the host.
-        var inside: [Prefix]
+        var routed: [Prefix]
+        /// The same, or everything if they are too many for packet rules.
+        var inside: [Prefix] { routed.count <= Outside.mostEntries ? routed : Transit.families.map(Prefix.all) }
         var bound: String { HostInterface.name(outsideOf: router) }
     }
 
@@ -93,10 +95,9 @@ package struct HostWishes: Sendable, Equatable {
         let networks = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses).map(\.network)
         let known =
             networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
-        let isKnown = router.bgp == nil && known.count <= Outside.mostEntries
         let way = Way(
             router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
-            inside: isKnown ? known : Transit.families.map(Prefix.all))
+            routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
         ways.append(way)
         let pools = topology.publishedAddresses(of: router)
         for publication in router.publications where publication.isOn(host) {

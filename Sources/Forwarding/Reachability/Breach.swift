@@ -12,6 +12,10 @@ package struct Breach: Codable, Sendable, Equatable {
     /// A packet that shows it, or what is in the way of a decision.
     package var evidence: String
     package var isCertain: Bool
+    /// For an undecided one: the expected path could exist only through tenants that are too large to analyze.
+    package var needsOtherTenants = false
+
+    private enum CodingKeys: CodingKey { case tenant, expectation, evidence, isCertain }
 
     package var subject: String { "expectation \"\(expectation)\" of \(tenant)" }
     package var text: String { "\(subject) \(isCertain ? "is broken" : "can't be decided"): \(evidence)" }
@@ -29,17 +33,29 @@ extension Topology {
         if claims.isEmpty { return [] }
         let region = Region(Region.devices(around: devices(of: tenant), in: [self]), of: self)
         let spare = budget.copy()
-        let results = test(claims, of: tenant, in: region, budget: budget)
-        guard budget.isSpent, case let own = region.withoutNeighbors(of: tenant), own.devices != region.devices else {
-            return results.compactMap(\.self)
-        }
+        var results = test(claims, of: tenant, in: region, budget: budget)
+        var (isSpent, tried) = (budget.isSpent, region.devices)
         // A large neighbor must not switch off the tenant's expectations. A path that exists without it exists with it, too.
-        return zip(claims, zip(results, test(claims, of: tenant, in: own, budget: spare))).compactMap { claim, pair in
-            let (whole, alone) = pair
-            guard whole?.isCertain == false, alone?.isCertain != false else { return whole }
-            let hasPath = (alone == nil) == claim.reaches
-            return hasPath || claim.reaches && claim.from.tenant != nil && claim.to.tenant != nil ? alone : whole
+        for keepsLinked in [true, false] where isSpent {
+            let own = keepsLinked ? region.withoutNeighbors(of: tenant) : Region(Set(devices(of: tenant)), of: self)
+            if exchange(&tried, with: own.devices) == own.devices { continue }
+            let budget = spare.copy()
+            for (index, alone) in test(claims, of: tenant, in: own, budget: budget).enumerated()
+            where results[index]?.isCertain == false && alone?.isCertain != false {
+                let claim = claims[index]
+                if (alone == nil) == claim.reaches
+                    || keepsLinked && claim.reaches && claim.from.tenant != nil && claim.to.tenant != nil
+                {
+                    results[index] = alone
+                } else if let alone {
+                    results[index]?.needsOtherTenants = true
+                    results[index]?.evidence =
+                        "other tenants are too large to analyze, and without them \(alone.evidence)"
+                }
+            }
+            isSpent = budget.isSpent
         }
+        return results.compactMap(\.self)
     }
 
     /// The result for each claim; `nil` if it holds.

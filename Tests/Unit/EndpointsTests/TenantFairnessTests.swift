@@ -63,6 +63,9 @@ struct TenantFairnessTests {
             let beta = site.client(.tenant("beta"))
             #expect(await beta.call("PATCH", "/v1/ports/beta/net/b", ["enabled": false]).status == 409)
             #expect(await beta.call("GET", "/v1/reach?from=beta/net/a").text.contains("beta/net/b"))
+            try #require(
+                await site.apply(large.replacing("a reaches net/b", with: "a reaches 10.2.0.12/32")).status == 200)
+            #expect(await beta.call("PATCH", "/v1/ports/beta/net/a", ["enabled": false]).status == 409)
         }
     }
 

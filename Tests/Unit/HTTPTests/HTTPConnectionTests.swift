@@ -194,4 +194,14 @@ struct HTTPConnectionTests {
         connection.wait(seconds: 2)
         #expect(!connection.isOpen)
     }
+
+    @Test(arguments: [(get("/held"), true), (put("/held", length: 0), false)])
+    func `a read is cancelled when its client leaves, and a write is not`(request: String, isCancelled: Bool) throws {
+        let connection = try TestConnection()
+        connection.send(request)
+        connection.channel.close(promise: nil)
+        _ = connection.output()
+        _ = connection.release()
+        #expect(connection.events.contains("cancelled") == isCancelled)
+    }
 }

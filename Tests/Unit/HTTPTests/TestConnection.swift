@@ -38,6 +38,7 @@ final class TestResponder: Responder {
     private func answer(_ path: String, _ body: String) async -> Reply {
         events.withLock { $0.append(path) }
         if path == "/held" { await withCheckedContinuation { continuation in held.withLock { $0 = continuation } } }
+        if Task.isCancelled { events.withLock { $0.append("cancelled") } }
         guard ["/stream", "/broken", "/endless"].contains(path) else { return Self.text(200, path + body) }
         return Reply(
             status: 200, type: "text/plain",

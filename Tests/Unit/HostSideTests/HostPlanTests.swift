@@ -117,4 +117,20 @@ import Wire
             #expect(!leased.contains { $0.contains(given) })
         }
     }
+
+    @Test(arguments: [("10.0.1.5/24", 1), ("203.0.113.5/24", 0)])
+    mutating func `a published port forwards only to an address that its router has a route to`(
+        address: String, forwards: Int
+    ) throws {
+        topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                bridges: { web: { subnet: 10.0.1.0/24, ports: { vm: { address: 10.0.1.5/24 } } } }
+                routers: { gw: { links: [{ bridge: web }], outside: hosts, publish: [{ port: 80, to: web/vm }] } }
+            """)
+        topology.ports[try #require(PortPath("t/web/vm"))]?.addresses = [try InterfaceAddress(parsing: address)]
+        #expect(plan.network.forwards.count == forwards)
+    }
 }

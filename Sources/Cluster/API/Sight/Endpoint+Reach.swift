@@ -24,9 +24,11 @@ extension Endpoint {
                     let ends = try ["from", "to"].map {
                         try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
                     }
-                    return ReachAnswer(
+                    let answer = ReachAnswer(
                         from: ends[0], to: ends[1], in: topology, tenant: tenant, viewer: call.caller.tenant,
                         budget: Budget { hasLeft.load(ordering: .relaxed) })
+                    if hasLeft.load(ordering: .relaxed) { throw CancellationError() }
+                    return answer
                 }
             } onCancel: {
                 hasLeft.store(true, ordering: .relaxed)

@@ -71,7 +71,7 @@ extension Draft {
             }
             draft.breaches += found
             if call.caller.tenant != nil || after.expectations(of: tenant)?.isByTenant == false {
-                binding += found.filter(\.isCertain)
+                binding += found.filter { $0.isCertain || $0.needsOtherTenants }
             }
         }
         guard !binding.isEmpty, !isDryRun, try !call.flag(Endpoint.Parameter.force.name) else { return draft }
