@@ -180,6 +180,7 @@ extension PacketThread {
             if work > AgentLimits.freeRuleSteps { return done }
             guard let slot = flows.find(id) else { continue }
             let record = flows[slot]
+            if record.sample.ipProtocol == IPProtocol.tcp, removeIfSuperseded(id, thread) { continue }
             // Packets for a port that isn't here are held for a while. That needs an upcall, so there must be no flow.
             // An expensive flow is left to its next packet, which is charged to its tenant.
             guard epoch.ingress(record.sample.inPort) != nil, epoch.absentPort(of: record.sample) == nil,

@@ -21,6 +21,12 @@ struct StatefulFlow {
         uses.contains { isOutdated(state.life(of: $0)) } || translations.contains { isOutdated(state.life(of: $0)) }
     }
 
+    /// Whether a newer connection has begun on the same ports.
+    func isSuperseded(_ state: StateTable) -> Bool {
+        uses.contains { state.life(of: $0)?.created ?? 0 > made }
+            || translations.contains { state.life(of: $0)?.created ?? 0 > made }
+    }
+
     private func isOutdated(_ life: ConnectionLife?) -> Bool {
         guard let life else { return false }
         return life.created > made || reportedUse > 0 && life.phase == .closed
@@ -28,10 +34,15 @@ struct StatefulFlow {
 
     /// Whether outdated counters still show that this side takes part in the present TCP connection. That completes the handshake
     /// of a row that was replaced. Not with a FIN or a reset: it may be the present connection's, which would stay open for hours.
+    /// The server's FIN is no obstacle: only the client's ACK opens a row, and the client's own FIN closes it.
     func showsAcknowledgement(_ statistics: FlowStatistics, _ state: StateTable) -> Bool {
-        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.fin | TCPFlags.rst) == TCPFlags.ack else { return false }
+        let isOfServer = uses.allSatisfy { $0.isReturn } && translations.allSatisfy { $0.isReturn }
+        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.rst | (isOfServer ? 0 : TCPFlags.fin)) == TCPFlags.ack
+        else { return false }
+        // The SYN-ACK may pass just before the row arrives from the client's host.
+        let used = statistics.usedNanoseconds + (isOfServer ? 20_000_000 : 0)
         let lives = uses.compactMap { state.life(of: $0) } + translations.compactMap { state.life(of: $0) }
-        return lives.allSatisfy { $0.created <= statistics.usedNanoseconds && $0.phase != .closed }
+        return lives.allSatisfy { $0.created <= used && $0.phase != .closed }
     }
 }
 
@@ -49,6 +60,17 @@ extension PacketThread {
                 uses: simulator.verdict.connections, translations: simulator.verdict.translations,
                 made: before?.made ?? clock(), reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0)
         }
+    }
+
+    /// Removes a flow whose ports a new connection has reused. The flow has the old connection's FIN, which would hide the new
+    /// one's handshake and end.
+    func removeIfSuperseded(_ id: FlowID, _ thread: any DatapathThread) -> Bool {
+        guard let flow = stateful[id], flow.flags != 0 || now > flow.made + 1_000_000, flow.isSuperseded(state) else {
+            return false
+        }
+        refresh([id], thread)
+        if flows.find(id) != nil { remove(id, thread) }
+        return true
     }
 
     /// Installs the flow for the return direction of the last simulated packet, if its answer arrives on this host. All fields of the

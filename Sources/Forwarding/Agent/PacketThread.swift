@@ -226,6 +226,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             return
         }
         var flow = decision.flow
+        if !stateful.isEmpty { _ = removeIfSuperseded(flow.id, thread) }
         let share = flowShare(of: decision.sample.inPort)
         guard share?.hasRoom(used: flows.count) != false || flows.find(flow.id) != nil else {
             counters.overFlowShare &+= 1

@@ -110,7 +110,9 @@ extension TrackedRows {
         {
             return .none
         }
-        return .connection(ConnectionID(kind: Self.kind, key: row.key), isNew: known == nil)
+        return .connection(
+            ConnectionID(kind: Self.kind, key: row.key),
+            isNew: known.map { $0.life.isFinished && $0.stamp != row.stamp } ?? true)
     }
 
     /// Appends a connection's row, unless the connection is over and this host saw none of its packets.

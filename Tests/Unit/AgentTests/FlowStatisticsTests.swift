@@ -58,7 +58,11 @@ import Wire
         scene.send(segment(0x04), port: 1)
         let before = scene.thread.clock()
         scene.advance(100_000_000)
-        scene.send(segment(0x02), port: 1)
+        // The SYN passes another thread, whose message hasn't arrived yet.
+        let row = try #require(scene.state.connections(limit: 1) { _ in true }.first)
+        var entries = NewLogEntries()
+        _ = scene.state.learn(
+            .connection(row.original, zone: row.zone, flags: 0x02), now: scene.now, newEntries: &entries)
         scene.send(synAck, port: 2)
         scene.datapath.statistics[flow] = FlowStatistics()
         scene.datapath.statistics[flow]?.tcpFlags = flags
@@ -105,12 +109,11 @@ import Wire
         #expect(phase() == [.closed] && scene.datapath.installed[flow] != nil)
         scene.advance(100_000_000)
         scene.send(segment(0x02), port: 1)
-        scene.send(segment(0x10), port: 1)
-        carry(0x14)
+        #expect(scene.datapath.installed[flow] != nil && scene.datapath.statistics[flow] == nil)
+        scene.send(synAck, port: 2)
+        carry(0x10)
         scene.advance(1_100_000_000)
-        #expect(phase() == [.opening])
-        // The next packet makes a flow that says nothing of the old one.
-        #expect(scene.datapath.installed[flow] == nil)
+        #expect(phase() == [.open])
     }
 
     /// Ages are seconds since a flow's last packet; `nil`: it carried none. UDP lasts 30 s, and 180 s with an answer.
@@ -145,5 +148,25 @@ import Wire
         after.wake()
         after.send(reply, port: 2)
         #expect(after.datapath.sent.last?.actions.isEmpty == !isBack)
+    }
+
+    @Test func `a connection opens on the ports of one that has just closed, although old flows carry its handshake`()
+        throws
+    {
+        let scene = try filtered()
+        func carry(client: UInt16, server: UInt16) -> [ConnectionPhase] {
+            for (id, flow) in scene.datapath.installed {
+                scene.datapath.statistics[id, default: FlowStatistics()].tcpFlags |=
+                    flow.key.sourcePort == 80 ? server : client
+                scene.datapath.statistics[id]?.usedNanoseconds = scene.now
+            }
+            scene.advance(1_100_000_000)
+            return scene.state.connections(limit: 9) { _ in true }.map(\.life.phase)
+        }
+        scene.send(segment(0x02), port: 1)
+        scene.send(synAck, port: 2)
+        #expect(carry(client: 0x11, server: 0x11) == [.closing])
+        scene.send(segment(0x02), port: 1)
+        #expect(carry(client: 0x10, server: 0x12) == [.open])
     }
 }

@@ -20,7 +20,7 @@ final class NotingThread: DatapathThread {
     var sent: [(actions: [Action], bytes: [UInt8])] = []
 
     func install(_ flow: borrowing Flow) { installed[flow.id] = copy flow }
-    func remove(_ id: FlowID) { installed[id] = nil }
+    func remove(_ id: FlowID) { (installed[id], statistics[id]) = (nil, nil) }
     func execute(_ actions: [Action], on packet: borrowing UpcallPacket) {
         sent.append((actions, [UInt8](UnsafeRawBufferPointer(packet.bytes))))
     }

@@ -56,6 +56,7 @@ struct SteadyStateTests {
             return inbox.take(from: other, now: now, all: false).ends.count
         }
         #expect(try journaled(connect(1, isClosed: false, now: now) + connect(1, isClosed: true, now: now)) == 0)
+        #expect(try journaled(connect(1, isClosed: false, now: now) + connect(1, isClosed: true, now: now)) == 0)
         #expect(try journaled(connect(2, isClosed: false, now: now)) == 1)
         #expect(try journaled(origin.allRows(now: now)) == 0)
         #expect(try journaled(connect(2, isClosed: true, now: now)) == 1)
@@ -82,6 +83,9 @@ struct SteadyStateTests {
             let port = table.port(keeping: translated, of: original, zone: Wire.Tag(bits: 7))
             translated.sourcePort = try #require(port)
             _ = table.note(original, translated.reversed, zone: Wire.Tag(bits: 7), isReturn: false, now: Self.second)
+            translated.sourcePort = original.sourcePort
+            let again = table.port(keeping: translated, of: original, zone: Wire.Tag(bits: 7))
+            try #require(again == port, "a connection that restarts keeps its port")
         }
     }
 }

@@ -212,7 +212,7 @@ package struct ConnectionTable: ~Copyable {
                     ?? (tuple.directedHash(1) >= slot.pointee.tuple.directedHash(1))
             else { return .known }
             records.digest.remove(slot.pointee, now)
-            let isNews = isOver || slot.pointee.tuple != tuple
+            let isNews = isOver || slot.pointee.tuple != tuple || slot.pointee.life.isOver(for: ConnectionFlags.syn)
             slot.pointee.tuple = tuple
             slot.pointee.life = life
             slot.pointee.stamp = stamp

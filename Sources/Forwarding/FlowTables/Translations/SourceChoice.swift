@@ -82,6 +82,12 @@ extension TranslationTable {
     ///   already.
     package mutating func port(keeping tuple: ConnectionTuple, of original: ConnectionTuple, zone: Tag) -> UInt16? {
         var reply = tuple.reversed
+        // Another port would free the old one for a different client while the server still has it in TIME-WAIT.
+        if let known = record(original, zone: zone), known.original == original {
+            reply.destinationPort = known.reply.destinationPort
+            if reply == known.reply { return reply.destinationPort }
+            reply = tuple.reversed
+        }
         if isFree(reply, zone: zone) || record(reply, zone: zone)?.original == original { return tuple.sourcePort }
         if tuple.sourcePort == 0 { return nil }
         let start = Int(truncatingIfNeeded: mix(tuple.hash(seed), 0x51ed_270b_35ad_55f1) >> 33)

@@ -194,7 +194,8 @@ package struct TranslationTable: ~Copyable {
                 stamp == slot.pointee.stamp
                     || slot.pointee.life.givesWay(to: life, stamp, from: slot.pointee.stamp) == true
             else { return [] }
-            let isOver = isOver(slot, now)
+            let isOver =
+                isOver(slot, now) || stamp != slot.pointee.stamp && slot.pointee.life.isOver(for: ConnectionFlags.syn)
             guard bringBack(slot, nil, now) else { return nil }
             if stamp == slot.pointee.stamp {
                 records.isLastDue = slot.pointee.life.merge(milestones, used: used)
