@@ -33,6 +33,11 @@ enum LargePages {
         if bytes - skipped >= page { madvise(start + skipped, (bytes - skipped) & -page, MADV_DONTNEED) }
     }
 
+    /// Where large pages are allowed, the kernel fills a partly discarded one again.
+    static func allow(_ isAllowed: Bool, _ start: UnsafeMutableRawPointer, _ bytes: Int) {
+        madvise(start, bytes, isAllowed ? MADV_HUGEPAGE : MADV_NOHUGEPAGE)
+    }
+
     /// Frees what ``take(_:)`` allocated.
     @usableFromInline
     static func give(back start: UnsafeMutableRawPointer, _ bytes: Int) { munmap(start, bytes) }

@@ -65,9 +65,18 @@ public struct Slab<Element>: ~Copyable {
         peak = live
         var isFree = [Bool](repeating: false, count: used)
         for place in free { isFree[Int(place)] = true }
-        for chunk in chunks.indices.dropFirst(Slab.smallChunks)
-        where !isFree.dropFirst(chunk * Slab.chunkSize).prefix(Slab.chunkSize).contains(false) {
-            LargePages.discard(chunks[chunk], Slab.chunkBytes)
+        for (number, group) in groups.enumerated() {
+            let first = Slab.smallChunks + number * Slab.groupSize
+            let empty = (first..<first + Slab.groupSize).filter {
+                !isFree.dropFirst($0 * Slab.chunkSize).prefix(Slab.chunkSize).contains(false)
+            }
+            let isWhole = empty.count == Slab.groupSize
+            LargePages.allow(isWhole || empty.isEmpty, group, Slab.groupBytes)
+            if isWhole {
+                LargePages.discard(group, Slab.groupBytes)
+            } else {
+                for chunk in empty { LargePages.discard(chunks[chunk], Slab.chunkBytes) }
+            }
         }
         used = isFree.lastIndex(of: false).map { $0 + 1 } ?? 0
         free = (0..<Int32(used)).reversed().filter { isFree[Int($0)] }
