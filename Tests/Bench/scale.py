@@ -113,9 +113,9 @@ def edits(binary, count=1500):
 def connections(binary, rate=200, lasting=18_000):
     """What a host without workloads pays for connections of one client through VIPs, and for three health checks.
 
-    h1 has the client and h2 the server. Any host may run the health checks.
+    h1 has the client and h2 the server. Any host may run the health checks. h6 is no voter.
     """
-    hosts = h1, h2, h3, _ = rack.cluster(binary, 4, disk=True)
+    hosts = h1, h2, h3, *_ = rack.cluster(binary, 6, disk=True)
     bridges = {
         "n1": {"subnet": "10.1.0.0/24", "ports": {"a": h1.workload("a", "10.1.0.11/24", security="g")}},
         "n2": {"subnet": "10.2.0.0/24", "ports": {"b": h2.workload("b", "10.2.0.12/24", security="g")}}}
