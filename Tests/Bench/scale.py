@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import rack
 
@@ -44,8 +45,8 @@ def flows(binary, count=100_000):
         "nothing": lambda: time.sleep(4),
         "a container starts": lambda: h3.cni("ADD", "c", bridge="acme/n", security="g"),
         "a rule changes": lambda: h3.api("PATCH", "/v1/security-groups/acme/g?wait=true", {"in": rules}),
-        "selvage flows": lambda: h1.cli("flows --timeout 120 >/dev/null"),
         "expiry": lambda: time.sleep(75),
+        "selvage flows": lambda: h1.cli("flows --timeout 120 >/dev/null"),
     }
     for name, step in steps.items():
         for client in clients:
@@ -57,13 +58,14 @@ def flows(binary, count=100_000):
         installed, memory, start = h1.metrics()["datapath_flows"], h1.usage()["memory_mb"], time.monotonic()
         pings = rack.ping_during(step, "o0", "10.9.0.11")
         report(name, flows=installed, memory_mb=memory, **pings, flaps=rack.flaps(hosts), s=time.monotonic() - start)
-    report("memory afterwards, MB", **{host.name: host.usage()["memory_mb"] for host in hosts})
+        if name == "expiry":
+            report("memory afterwards, MB", **{host.name: host.usage()["memory_mb"] for host in hosts})
 
 
-def ports(binary, count=1000):
+def ports(binary, count=1000, starts=100, egress=1):
     """Container starts and restarts on a host with many bound ports."""
     hosts = other, dense, _ = rack.cluster(binary, 3)
-    containers = [f"c{n}" for n in range(100)]
+    containers = [f"c{n}" for n in range(starts)]
     rack.ip(f"netns add {name}" for name in [*containers, "ends"])
     rack.sh("sysctl -q net.ipv6.conf.default.disable_ipv6=1", "ends")
     rack.ip((f"link add v{n} type veth peer name e{n} netns ends" for n in range(count)), dense.name)
@@ -75,7 +77,7 @@ def ports(binary, count=1000):
     bound["b"] = other.workload("b", "10.100.0.12/16", security="g")
     rack.serve("b")
     dense.apply({"acme": {
-        "securityGroups": GROUP, "routers": {"gw": {"links": [{"bridge": "n"}], "outside": "hosts"}},
+        "securityGroups": GROUP, "routers": {"gw": {"links": [{"bridge": "n"}], **({"outside": "hosts"} if egress else {})}},
         "bridges": {"n": {"subnet": "10.100.0.0/16", "dns": True, "ports": bound}}}})
     time.sleep(8)
     report("idle", **rates(dense.cost(lambda: time.sleep(8))), memory_mb=dense.usage()["memory_mb"])
@@ -94,7 +96,7 @@ def ports(binary, count=1000):
     report("a container start", cpu_ms=1000 * dense.cost(lambda: cni("ADD", singles, 0.3))["cpu"] / len(singles))
     cni("DEL", singles, 0)
     pings = rack.ping_during(lambda: cni("ADD", [containers], 5), "a", "10.100.0.12")
-    report("100 container starts", **pings, flaps=rack.flaps(hosts))
+    report(f"{starts} container starts", **pings, flaps=rack.flaps(hosts))
     cni("DEL", [containers], 3)
     for how in signal.SIGTERM, signal.SIGKILL:
         report(f"a restart after {how.name}", **rack.ping_during(lambda how=how: restart(how), "a", "10.100.0.12"))
@@ -196,7 +198,14 @@ def stall(binary):
     report("four stalls", lost=1000 - replies, flaps=rack.flaps(hosts))
 
 
-PARTS = {part.__name__: part for part in (flows, ports, edits, connections, egress, power_cut, stall)}
+def kernel(binary):
+    """Smaller runs with the kernel datapath, in User-Mode Linux."""
+    uml = Path(__file__).resolve().parents[1] / "System/Kernel/uml"
+    subprocess.run([uml, "-t", "900", "-m", "3G", sys.executable, "-B", __file__, binary, *KERNEL_PARTS], check=True)
+
+
+KERNEL_PARTS = "flows:5000", "ports:25:10:0", "ports:500:10:0"
+PARTS = {part.__name__: part for part in (flows, ports, edits, connections, egress, power_cut, stall, kernel)}
 
 
 def main(binary, *wanted):

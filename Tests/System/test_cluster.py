@@ -24,6 +24,7 @@ def test_on_loopback(script):
     case("Cluster/clocks.py"),
     case("Cluster/commands.py"),
     case("Cluster/credentials.py"),
+    case("Cluster/dense.py", marks=[mark.needs("root")]),
     case("Cluster/doctor.py"),
     case("Cluster/exits.py", **by_depth({}, {"ROUNDS": 100})),
     case("Cluster/outside.py"),

@@ -39,6 +39,7 @@ def test_without_xfrm(script):
 
 @scripts(
     case("Lab/boundary.sh", **by_depth({"STEPS": 11, "CASES": "no"}, {"STEPS": 33})),
+    case("Cluster/dense.py"),
     case("Lab/connections.sh"),
     case("Lab/frames.sh"),
     case("Lab/migrate.sh", MOST=100),
