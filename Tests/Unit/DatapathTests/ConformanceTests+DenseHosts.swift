@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Datapath
+import HostStack
 import Netlink
 import Testing
 import Wire
@@ -27,7 +28,8 @@ extension ConformanceTests {
             try route.addBoundVeth("p1", peer: "new", mtu: 1500, mac: nil)
             let (news, table) = (cache.changes(since: &cursor) ?? [], try cache.current())
             try #require(first == nil && news.isSuperset(of: [changed, removed]) && !news.contains(1))
-            try #require(table.all.map(\.name) == LinkTable(route.links()).all.map(\.name))
+            let dumped = try LinkTable(route.links())
+            try #require(table.all.map(\.name) == dumped.all.map(\.name))
             try #require(table["q1"] == nil && table["new"]?.lower == cl_interface_index("p1"))
         }
     }

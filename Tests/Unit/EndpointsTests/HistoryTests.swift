@@ -107,7 +107,7 @@ import Wire
             let acme = site.client(.tenant("acme"))
             let export = await acme.call("GET", "/v1/export").text
             for (guess, status) in [("first-secret", 403), ("wrong", 403), ("hidden", 200)] {
-                let peer: Value = ["address": "198.51.100.1", "as": 65002, "password": .string(guess)]
+                let peer: Value = ["address": "198.51.100.1", "as": .integer(65002), "password": .string(guess)]
                 #expect(await acme.call("PATCH", "/v1/ports/acme/r/up", ["peers": [peer]]).status == status)
                 #expect(await acme.apply(export.replacing("hidden", with: guess)).status == status)
             }
