@@ -23,6 +23,7 @@ package struct FabricTables: Sendable {
     var hostNames: [String] = []
     /// See `Topology.overlayMTU(at:)`.
     private var overlayMTU = 1500
+    private var outsideMTU = 1500
     /// Bitmaps of the VLANs that trunks allow, 64 words for each trunk.
     var trunkSets: [UInt64] = []
     var routing = RoutingTable()
@@ -127,6 +128,7 @@ package struct FabricTables: Sendable {
     private mutating func addHosts(_ topology: Topology) {
         hostNames = topology.hosts.keys.sorted()
         tunnelEnds = TunnelEnds(topology)
+        outsideMTU = topology.outsideMTU
         overlayMTU = topology.overlayMTU(at: localHost) ?? 1500
         for (index, name) in hostNames.enumerated() {
             indexOfHost[name] = Int32(index)
@@ -229,7 +231,7 @@ package struct FabricTables: Sendable {
         tunnelEnds.set(port.vxlan, of: index)
         record.hasGrants = !port.granted.isEmpty
         if record.hasGrants || old.hasGrants { granted[index] = record.hasGrants ? port.granted : nil }
-        record.mtu = Int32(record.isOutside ? topology.outsideMTU : topology.vxlanMTU(of: port) ?? 0)
+        record.mtu = Int32(record.isOutside ? outsideMTU : topology.vxlanMTU(of: port) ?? 0)
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
         record.relaysDHCP = !port.dhcpRelay.isEmpty
         if record.relaysDHCP || old.relaysDHCP { dhcpServers[index] = record.relaysDHCP ? port.dhcpRelay : nil }

@@ -32,6 +32,11 @@ struct ProbeResult {
         var isDeclared: Bool
         var rules: [RuleReference]
     }
+    struct PortList: Hashable {
+        var rules: Tag
+        var isOfAnswer: Bool
+    }
+
     struct Stop {
         var reason: DropReason?
         var port: PortIndex?
@@ -44,8 +49,8 @@ struct ProbeResult {
     var stop: Stop?
     /// The number of services from the probe's on that fare alike.
     var span: Int
-    /// Source ports that may fare differently.
-    var sourcePorts: Set<Int> = []
+    /// Source ports that may fare differently, by the rules that name them. Merging them for each probe would be quadratic.
+    var sourcePorts: [PortList: [Int]] = [:]
     /// Whether routing ends every packet between the two addresses.
     var isHopeless = true
 }
@@ -213,7 +218,8 @@ final class ModelProber {
                 result.span = min(result.span, ofServer.distance(above: Int(shifted)))
             }
             if isNew || read.readsAnswers {
-                result.sourcePorts.formUnion(isAnswer ? read.destinationPorts : read.sourcePorts)
+                let ports = isAnswer ? read.destinationPorts : read.sourcePorts
+                if !ports.isEmpty { result.sourcePorts[.init(rules: tag, isOfAnswer: isAnswer)] = ports }
             }
         }
     }

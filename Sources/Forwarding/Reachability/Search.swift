@@ -143,6 +143,7 @@ struct Search {
         var probe = start
         var seen: Set = [Int(probe.sourcePort)]
         var unseen = Array(seen)
+        var seenLists: Set<ProbeResult.PortList> = []
         while let sourcePort = unseen.popLast() {
             probe.sourcePort = UInt16(sourcePort)
             for range in services.ranges {
@@ -157,8 +158,9 @@ struct Search {
                         }
                     }
                     if result.isHopeless, !routesBySource, !redirected.contains(probe.destination.number) { return }
-                    if !result.sourcePorts.isEmpty {
-                        unseen += ([1] + result.sourcePorts.sorted()).filter {
+                    let lists = result.sourcePorts.compactMap { seenLists.insert($0).inserted ? $1 : nil }
+                    if !lists.isEmpty {
+                        unseen += ([1] + lists.joined().sorted()).filter {
                             (1...0xffff).contains($0) && seen.insert($0).inserted
                         }
                     }

@@ -96,8 +96,8 @@ struct GrowthRun: ParsableArguments {
 
     private func measure<Result>(_ name: String, _ work: () -> Result) -> Result {
         if name == phase { countInstructions { withExtendedLifetime(work()) {} } }
-        let start = clock()
-        defer { print(name, (clock() - start) * 1000) }
+        let start = cpuNanoseconds()
+        defer { print(name, cpuNanoseconds() - start) }
         return work()
     }
 }
@@ -107,4 +107,11 @@ struct GrowthRun: ParsableArguments {
 private func countInstructions(_ work: () -> Void) {
     work()
     _exit(0)
+}
+
+/// The thread's clock, because that of a process with a CPU limit advances only in ticks.
+private func cpuNanoseconds() -> Int {
+    var time = timespec()
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+    return time.tv_sec * 1_000_000_000 + time.tv_nsec
 }

@@ -99,8 +99,9 @@ extension Topology {
         if let snippet = uplink.snippet, snippet.utf8.count > Uplink.longestSnippet {
             problem("has a snippet of \(snippet.utf8.count) bytes", "use \(Uplink.longestSnippet) at most")
         }
-        for (place, peer) in uplink.peers.enumerated() {
-            if uplink.peers.prefix(place).contains(where: { $0.address == peer.address }) {
+        var seen: Set<IPAddress> = []
+        for peer in uplink.peers {
+            if !seen.insert(peer.address).inserted {
                 problem("is there twice", "leave one of them out", peer)
             }
             check(peer, of: port, uplink, problem)

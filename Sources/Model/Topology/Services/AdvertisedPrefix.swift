@@ -68,6 +68,7 @@ extension Topology {
                 bridge.path, "advertises \(bridge.advertised.count) networks, \(AdvertisedPrefix.perBridge) at most",
                 remedy: "draw another bridge")
         }
+        let overlaps = PrefixIndex(bridge.advertised.map(\.prefix)).firstOverlaps
         for (place, one) in bridge.advertised.enumerated() {
             let name = "\(bridge.path) ra \(one.prefix)"
             func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
@@ -76,7 +77,7 @@ extension Topology {
             {
                 problem("is no IPv6 network of machines", "use a network such as fd00:1::/64")
             }
-            if bridge.advertised[..<place].contains(where: { $0.prefix.overlaps(one.prefix) }) {
+            if overlaps[place] < place {
                 problem("overlaps another", "name each network once")
             }
             if let mtu = one.mtu, !(1280...65_535).contains(mtu) { problem("mtu is \(mtu)", "use 1280 to 65535") }

@@ -14,7 +14,7 @@ package struct ServedPorts: Sendable {
         var isEmpty: Bool { hops.isEmpty && uses.isEmpty }
 
         mutating func count(_ use: Use, _ vlan: UInt16, _ step: Int) {
-            var same = uses[vlan] ?? [:]
+            var same = uses.removeValue(forKey: vlan) ?? [:]
             let count = (same[use] ?? 0) + step
             same[use] = count > 0 ? count : nil
             uses[vlan] = same.isEmpty ? nil : same
