@@ -85,7 +85,7 @@ struct Client: Sendable {
             foreign: { [neutron = NeutronAPI(site)] in neutron.endpoint(for: $0, $1, isLocal: false) },
             identify: { _ in
                 onIdentify()
-                return Caller(.other("the caller"), role: role)
+                return Caller(.key("caller"), role: role)
             })
     }
 

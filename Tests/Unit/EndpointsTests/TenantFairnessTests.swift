@@ -175,6 +175,8 @@ struct TenantFairnessTests {
         try await Site.with(Self.manifest) { site in
             let created = await site.client(.operator).call("PUT", "/v1/ports/acme/net/c", ["owner": "cni"])
             try #require(created.status == 201)
+            let key = AccessKey(name: "caller", role: .tenant("acme"), secretHash: [1], created: 1, expires: 0)
+            try await site.replica.write([.putKey(key)]).get()
             await site.client(.tenant("acme")).call("DELETE", "/v1/ports/acme/net/c")
             #expect(site.replica.state.changeLog[site.topology.revision]?.isAutomatic == false)
         }
