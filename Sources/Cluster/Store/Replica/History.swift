@@ -22,8 +22,8 @@ package struct HistoryEntry: Sendable {
         var storedBytes = 0
     }
 
-    /// An estimate. Long lists take about twelve times their stored size.
-    fileprivate var memoryBytes: Int { changes.reduce(0) { $0 + 400 + 12 * max(0, $1.storedBytes - 256) } }
+    /// An upper estimate. Sets of addresses take ten to twenty times their stored size.
+    fileprivate var memoryBytes: Int { changes.reduce(0) { $0 + 400 + 24 * max(0, $1.storedBytes - 256) } }
 }
 
 extension HistoryEntry {

@@ -68,9 +68,9 @@ package struct ServedPorts: Sendable {
     }
 
     private mutating func change(_ port: PortPath, _ body: (inout Role) -> Void) {
-        let before = roles[port]
-        var role = before ?? Role()
+        // Taken out, so that it changes in place.
+        var role = roles.removeValue(forKey: port) ?? Role()
         body(&role)
-        if before != nil || !role.isEmpty { roles[port] = role.isEmpty ? nil : role }
+        if !role.isEmpty { roles[port] = role }
     }
 }
