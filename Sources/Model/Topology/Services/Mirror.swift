@@ -210,7 +210,7 @@ extension Topology {
             problem(
                 "has \(mirror.sources.count) sources, \(Mirror.mostSources) at most", "name devices, or make several")
         }
-        if mirrors.values(of: mirror.path.tenant).count(where: { _ in true }) > Mirror.perTenant {
+        if mirrors.count(of: mirror.path.tenant) > Mirror.perTenant {
             problem("is one of more than \(Mirror.perTenant)", "delete unused mirrors")
         }
         checkMatch(mirror.conditions, of: name, mirror.path.tenant, most: Mirror.mostConditions, &found)
