@@ -131,6 +131,7 @@ extension PacketThread {
         case .count(let reply):
             counters.drops = counts.drops
             reply.put(counters)
+        // Only `wake` queues or answers requests, and only for the cases above.
         default: preconditionFailure("not a request for counters")
         }
     }

@@ -30,6 +30,7 @@ package struct PagedRecordTable<Record: Sendable> {
 
     @inlinable @inline(__always)
     package subscript(_ index: Int) -> InPlace<Record> {
+        // Indices come from the same fabric, never from packets.
         guard UInt(bitPattern: index >> 8) < UInt(bitPattern: pages.count) else {
             preconditionFailure("no such record")
         }
