@@ -102,9 +102,9 @@ class Host:
 
     def start(self):
         with inside(self.name), open(f"{self.name}.log", "a") as log:
-            command = [self.binary, "node", "--data", self.data, "--socket", self.socket]
+            # The CPU weight of the systemd unit, on kernels with and without autogroups.
+            command = ["nice", "-n", "-10", self.binary, "node", "--data", self.data, "--socket", self.socket]
             self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
-        # A scheduling group with the weight that the systemd unit has.
         with contextlib.suppress(OSError):
             Path(f"/proc/{self.process.pid}/autogroup").write_text("-10")
 

@@ -218,7 +218,7 @@ package enum ActionCookies {
     /// The packet is too long for a tunnel.
     package static let tooLong: UInt64 = 1
     /// A BFD packet of another host.
-    package static let probe: UInt64 = 2
+    package static let probe = Action.priorityCookie
     /// Low byte of the cookies of packets that were sampled for flow records, see ``FlowRecorder``.
     package static let sampled: UInt64 = 3
     /// A copy for a capture, which the higher bits name.

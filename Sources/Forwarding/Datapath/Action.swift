@@ -115,3 +115,8 @@ public struct MeterNumber: Sendable, Hashable {
 
     public init(_ value: UInt32) { self.value = value }
 }
+
+extension Action {
+    /// The cookie for BFD. Where upcalls are queued, those of a flow with only this action have a queue of their own.
+    public static let priorityCookie: UInt64 = 2
+}

@@ -43,6 +43,8 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     let upcalls = Atomic<UInt64>(0)
 
     let upcallSocket: NetlinkSocket
+    /// See ``Action/priorityCookie``. BFD would otherwise wait behind a full socket, or be dropped by it.
+    private let prioritySocket: NetlinkSocket
     private let requestSocket: NetlinkSocket
     private let control: KernelControl
     private let families: KernelControl.Families
@@ -58,16 +60,20 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         wakeup = Descriptor(try SystemError.check(cl_eventfd(), "create an event descriptor"))
         upcallSocket = try NetlinkSocket(protocol: 16)
         upcallSocket.setReceiveBuffer(KernelLimits.receiveBuffer)
+        prioritySocket = try NetlinkSocket(protocol: 16)
+        prioritySocket.setReceiveBuffer(KernelLimits.receiveBuffer)
         requestSocket = try NetlinkSocket(protocol: 16)
         requestSocket.setSendBuffer(Int32(KernelLimits.sendBuffer) * 4)
         control = try KernelControl()
         families = control.families
         requests = MessageBuffer(capacity: KernelLimits.sendBuffer)
         let size = KernelLimits.upcallSize
-        memory = .allocate(byteCount: KernelLimits.window * size, alignment: 64)
-        messages = .allocate(capacity: KernelLimits.window)
-        pieces = .allocate(capacity: KernelLimits.window)
-        for index in 0..<KernelLimits.window {
+        // The last buffer is for the priority socket, which is also read in the middle of a window.
+        let count = KernelLimits.window + 1
+        memory = .allocate(byteCount: count * size, alignment: 64)
+        messages = .allocate(capacity: count)
+        pieces = .allocate(capacity: count)
+        for index in 0..<count {
             (pieces + index).initialize(to: iovec(iov_base: memory + index * size, iov_len: size))
             (messages + index).initialize(
                 to: cl_message(
@@ -93,10 +99,12 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             var polls = [
                 pollfd(fd: upcallSocket.descriptor, events: Int16(POLLIN), revents: 0),
                 pollfd(fd: wakeup.number, events: Int16(POLLIN), revents: 0),
+                pollfd(fd: prioritySocket.descriptor, events: Int16(POLLIN), revents: 0),
             ]
-            poll(&polls, 2, schedule.milliseconds(now: cl_monotonic_ns()))
+            poll(&polls, 3, schedule.milliseconds(now: cl_monotonic_ns()))
             let isWoken = polls[1].revents != 0
             if isWoken { cl_eventfd_drain(wakeup.number) }
+            if polls[2].revents != 0 { servePriorityUpcalls() }
             // Upcalls that arrived meanwhile are served without polling.
             var rounds = 0
             while polls[0].revents != 0, rounds < KernelLimits.roundsBetweenPolls, serve() { rounds += 1 }
@@ -107,10 +115,19 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     private func wakeHandler(force: Bool = false) {
         let now = cl_monotonic_ns()
         guard force || schedule.isDue(now: now) else { return }
+        servePriorityUpcalls()
         handler?.wake(self)
         schedule.called(now: now, wanted: handler?.nextWake)
         send()
         drainRefusals()
+    }
+
+    private func servePriorityUpcalls() {
+        for _ in 0..<KernelLimits.window {
+            guard cl_receive(prioritySocket.descriptor, messages + KernelLimits.window, 1) == 1 else { return }
+            upcalls.add(1, ordering: .relaxed)
+            if let upcall = parse(KernelLimits.window) { decide(upcall.key, upcall.cookie, upcall.packet) }
+        }
     }
 
     /// Reads and serves up to a window of upcalls. Returns false if there were none.
@@ -147,9 +164,9 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         }
         let isShared = perPort.count > 1
         var served: [UInt32: Int] = [:]
-        for (index, upcall) in parsed.enumerated() {
+        for upcall in parsed {
             // A window of floods may take longer than the BFD interval.
-            if index % 8 == 7 { wakeHandler() }
+            wakeHandler()
             if isShared {
                 let before = served[upcall.key.inPort, default: 0]
                 served[upcall.key.inPort] = before + 1
@@ -294,7 +311,9 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         KeyCodec.encode(flow.mask.bits, shape: flow.key, isMask: true, isTunnel: isTunnel, into: &requests)
         requests.endNest(mask)
         let actions = requests.beginNest(2)
-        ActionCodec.encode(flow.actions, upcallPort: upcallSocket.portID, into: &requests)
+        let hasPriority = flow.actions.count == 1 && flow.actions[0] == .userspace(cookie: Action.priorityCookie)
+        ActionCodec.encode(
+            flow.actions, upcallPort: (hasPriority ? prioritySocket : upcallSocket).portID, into: &requests)
         requests.endNest(actions)
         finish(request)
     }
