@@ -265,6 +265,7 @@ package struct Simulator: ~Copyable {
 
     /// A verdict with more tags than this likely has duplicates.
     private static let manyTags = 128
+    private static let traceLinesOverBudget = 40
 
     mutating func finish() {
         // No flow, and no list of rules: both would be as large as the work was.
@@ -308,11 +309,15 @@ package struct Simulator: ~Copyable {
 
     @inline(never)
     private mutating func giveUp() {
-        let trace = verdict.trace
+        let trace = Array(verdict.trace.prefix(Self.traceLinesOverBudget))
         verdict.reset(to: original)
         (verdict.isCacheable, verdict.trace) = (false, trace)
         verdict.drop = .tooManyRules
         verdict.dropPort = ingress
+        if isTracing {
+            let text = "\(DropReason.tooManyRules.rawValue): over \(maxRuleSteps) steps, of which the first are shown"
+            verdict.trace.append(TraceLine(stage: "drop", object: trace.first?.object ?? "", text: text))
+        }
     }
 
     // MARK: - Results

@@ -44,6 +44,12 @@ struct CheckCommand: ReportingCommand {
         // Only the cluster knows its tunnels.
         manifest.topology.zones = [:]
         for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
+        for case let problem? in manifest.tenants.sorted().map({
+            manifest.topology.expansionProblem(of: $0, since: Topology())
+        }) {
+            // Only a warning: a cluster that has such chains already accepts them.
+            note("\(file): warning: \(problem.object): \(problem.reason); \(problem.remedy)")
+        }
         try testExpectations(of: manifest)
     }
 

@@ -93,6 +93,10 @@ struct BoundedWorkTests {
         #expect(scene.thread.counts.drops == [.tooManyRules: 20])
         let steps = scene.thread.simulator.ruleSteps
         #expect(steps < AgentLimits.freeRuleSteps + 100)
+        scene.thread.simulator.isTracing = true
+        scene.thread.resimulate(scene.thread.simulator.original)
+        let trace = scene.thread.simulator.verdict.trace
+        #expect(trace.count == 41 && trace.last?.text.hasPrefix("too many rules") == true)
     }
 
     @Test func `a tenant's mirrors and captures leave room for the operator's`() {

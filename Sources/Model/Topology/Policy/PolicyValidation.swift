@@ -61,7 +61,7 @@ extension Topology {
         return Problem(
             "chain \(chain.path)",
             "a packet could visit more than \(Self.maxExpandedRules) rules by its jumps, which is the limit",
-            remedy: "jump to each chain from fewer rules")
+            remedy: "jump to each chain from fewer rules; an operator can override this with selvage apply --force")
     }
 
     func check(_ condition: Condition, _ name: String, _ tenant: String, _ found: inout [Problem]) {
