@@ -23,13 +23,29 @@ from matplotlib.figure import Figure
 SAMPLE_SECONDS = 10
 MAX_REQUEST_SECONDS = 0.5
 CONTAINERS = 24
+BEHIND_BGP, BEHIND_L2_GATEWAY = "203.0.113.9", "10.2.0.50"
+BIRD = f"""router id 100.64.0.2; protocol device {{}} protocol bfd {{}}
+protocol static {{ ipv4; route {BEHIND_BGP}/32 blackhole; }}
+protocol kernel {{ ipv4 {{ export where source = RTS_BGP; }}; }}
+protocol bgp {{ local as 65100; neighbor 100.64.0.1 as 65001; bfd on; ipv4 {{ import all; export all; }}; }}
+"""
+
+
+def uplink(name, host):
+    """Starts a BGP peer that knows the tenant's networks only by that session, and returns the router port."""
+    port = host.workload(name, "100.64.0.2/30")
+    Path(f"{name}.conf").write_text(BIRD)
+    rack.sh(f"ip route del default; ip address add {BEHIND_BGP} dev lo; bird -c {name}.conf -s {name}.ctl", name)
+    return port | {"address": "100.64.0.1/30", "peers": [{"address": "100.64.0.2", "as": 65100}]}
 
 
 def tenant(name, hosts, published):
-    """Security groups, chains, NAT, a checked VIP, DHCP, DNS, QoS, a mirror, egress, a published port, expectations."""
+    """Security groups, chains, NAT, a checked VIP, DHCP, DNS, QoS, a mirror, egress, gateways, expectations."""
     client = hosts[0].workload(f"{name}-client", "10.1.0.11/24", security="web")
     server = hosts[1].workload(f"{name}-server", "10.2.0.12/24", security="web", qos={"egress": "100M"})
     sensor = hosts[2].workload(f"{name}-sensor", "10.2.0.13/24")
+    wall = hosts[2].workload(f"{name}-office", f"{BEHIND_L2_GATEWAY}/24", segment="office")
+    del wall["address"]
     return {
         "addressGroups": {"blocked": rack.addresses(0, 2000)},
         "securityGroups": {"web": {"in": [{"protocol": "tcp", "port": 80}, {"group": "web"}]}, "spare": {}},
@@ -38,9 +54,10 @@ def tenant(name, hosts, published):
         "mirrors": {"ids": {"from": "front/client", "to": "back/sensor"}},
         "bridges": {
             "front": {"subnet": "10.1.0.0/24", "dhcp": True, "dns": True, "ports": {"client": client}},
-            "back": {"subnet": "10.2.0.0/24", "dns": True, "ports": {"server": server, "sensor": sensor}}},
+            "back": {"subnet": "10.2.0.0/24", "dns": True, "ports": {"server": server, "sensor": sensor, "wall": wall}}},
         "routers": {"gw": {
             "links": [{"bridge": "front"}, {"bridge": "back"}], "inbound": "edge", "outside": "hosts",
+            "bgp": {"as": 65001, "announce": ["10.1.0.0/24"]}, "ports": {"isp": uplink(f"{name}-isp", hosts[3])},
             "vips": [{"address": "10.3.0.1", "port": 80, "pool": "web"}],
             "publish": [{"port": published, "target": 80, "to": "back/server"}]}},
         "expect": ["front/client reaches back/server tcp 80"],
@@ -61,6 +78,8 @@ def requests(name, hosts, published):
         "direct": lambda _: rack.fetch(client, "10.2.0.12"),
         "VIP": lambda _: rack.fetch(client, "10.3.0.1"),
         "egress": lambda _: rack.fetch(client, rack.FAR),
+        "BGP": lambda _: rack.fetch(client, BEHIND_BGP),
+        "L2 gateway": lambda _: rack.fetch(client, BEHIND_L2_GATEWAY),
         "published port": lambda n: rack.fetch("far", hosts[n % len(hosts)].address, published),
         "UDP": lambda _: datagram(client, "10.2.0.12"),
         "DNS": lambda _: datagram(client, "10.1.0.1", f"server.back.{name}.internal"),
@@ -142,7 +161,7 @@ def soak(binary, minutes, results):
     hosts = rack.cluster(binary, 4, encrypt=True, disk=True)
     hosts[0].apply({"busy": tenant("busy", hosts, 8001), "quiet": tenant("quiet", hosts, 8002)})
     rack.ip(f"netns add c{n}" for n in range(CONTAINERS))
-    rack.serve("far", "busy-server", "quiet-server")
+    rack.serve("far", *(f"{name}-{role}" for name in ("busy", "quiet") for role in ("server", "isp", "office")))
     busy, bystander = Load(), Load()
     for load, jobs, interval in (busy, requests("busy", hosts, 8001), 0.1), (bystander, requests("quiet", hosts, 8002), 0.5):
         for name, job in jobs.items():

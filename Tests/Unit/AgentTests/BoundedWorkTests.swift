@@ -94,7 +94,9 @@ struct BoundedWorkTests {
         let steps = scene.thread.simulator.ruleSteps
         #expect(steps < AgentLimits.freeRuleSteps + 100)
         scene.thread.simulator.isTracing = true
-        scene.thread.resimulate(scene.thread.simulator.original)
+        var key = FlowKey()
+        (key.inPort, key.etherSource) = (1, sender.mac)
+        scene.thread.resimulate(key)
         let trace = scene.thread.simulator.verdict.trace
         #expect(trace.count == 41 && trace.last?.text.hasPrefix("too many rules") == true)
     }
