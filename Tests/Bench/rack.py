@@ -99,12 +99,16 @@ class Host:
         sh(f"{binary} cluster {command} --name {name} --address {self.address} --data {self.data}", name)
         self.start()
         wait_until(self.is_ready)
+        if not Path("/proc/self/autogroup").exists():
+            for thread in os.listdir(f"/proc/{self.process.pid}/task"):
+                with contextlib.suppress(OSError):
+                    os.setpriority(os.PRIO_PROCESS, int(thread), -10)
 
     def start(self):
         with inside(self.name), open(f"{self.name}.log", "a") as log:
-            # The CPU weight of the systemd unit, on kernels with and without autogroups.
-            command = ["nice", "-n", "-10", self.binary, "node", "--data", self.data, "--socket", self.socket]
+            command = [self.binary, "node", "--data", self.data, "--socket", self.socket]
             self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+        # A scheduling group with the weight that the systemd unit has.
         with contextlib.suppress(OSError):
             Path(f"/proc/{self.process.pid}/autogroup").write_text("-10")
 

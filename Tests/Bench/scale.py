@@ -56,8 +56,10 @@ def flows(binary, count=100_000):
                 for _ in services:
                     client.recv(99)
         installed, memory, start = h1.metrics()["datapath_flows"], h1.usage()["memory_mb"], time.monotonic()
+        before = rack.flaps(hosts)
         pings = rack.ping_during(step, "o0", "10.9.0.11")
-        report(name, flows=installed, memory_mb=memory, **pings, flaps=rack.flaps(hosts), s=time.monotonic() - start)
+        report(name, flows=installed, memory_mb=memory, **pings, flaps=rack.flaps(hosts) - before, earlier_flaps=before,
+               s=time.monotonic() - start)
         if name == "expiry":
             report("memory afterwards, MB", **{host.name: host.usage()["memory_mb"] for host in hosts})
 
@@ -95,8 +97,9 @@ def ports(binary, count=1000, starts=100, egress=1):
     singles = [[name] for name in containers[:7]]
     report("a container start", cpu_ms=1000 * dense.cost(lambda: cni("ADD", singles, 0.3))["cpu"] / len(singles))
     cni("DEL", singles, 0)
+    before = rack.flaps(hosts)
     pings = rack.ping_during(lambda: cni("ADD", [containers], 5), "a", "10.100.0.12")
-    report(f"{starts} container starts", **pings, flaps=rack.flaps(hosts))
+    report(f"{starts} container starts", **pings, flaps=rack.flaps(hosts) - before, earlier_flaps=before)
     cni("DEL", [containers], 3)
     for how in signal.SIGTERM, signal.SIGKILL:
         report(f"a restart after {how.name}", **rack.ping_during(lambda how=how: restart(how), "a", "10.100.0.12"))

@@ -104,7 +104,7 @@ def churn(hosts):
         return hosts[0].api("PUT", "/v1/address-groups/busy/blocked", {"addresses": rack.addresses(number, 2000)})
 
     def look(number):
-        return hosts[number % 3].cli(["status", "flows", "history", "observe", "export"][number % 5])
+        return hosts[number % 3].cli(["status", "flows", "history", "observe 2>&1", "export"][number % 5])
 
     return {"container": (container, 2), "rule": (rule, 3), "block list": (block, 1), "report": (look, 10)}
 
