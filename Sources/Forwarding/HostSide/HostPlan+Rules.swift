@@ -5,27 +5,27 @@ import Netlink
 import Topology
 import Wire
 
-/// The rules for attachments, ways out and published ports. A packet passes the chains in this order:
+/// The rules for attachments, egress links and published ports. A packet passes the chains in this order:
 ///
 /// | chain | purpose |
 /// |---|---|
-/// | `early` | before reassembly and tracking: gives a packet of a way its zone, and its mark for others' checks of sources |
-/// | `admit` | ``ExitPolicy``, before any translation |
+/// | `early` | before reassembly and tracking: gives a packet of an egress link its zone, and its mark for others' checks of sources |
+/// | `admit` | ``EgressPolicy``, before any translation |
 /// | `inward`, `own_inward` | translate published ports, for other computers and for the host |
-/// | `late`, `own` | leave the mark only on packets for a way, which are routed by it |
-/// | `input`, `forward` | keep machines from the host and from the networks behind it |
+/// | `late`, `own` | leave the mark only on packets for an egress link, which are routed by it |
+/// | `input`, `forward` | keep workloads from the host and from the networks behind it |
 /// | `outward`, `own_outward` | translate sources |
 /// | `last` | clears the mark, or a tunnel's packet would be routed by it too |
 extension HostPlan {
-    private static let fromWay = "iifname \"\(WayNumber.prefix)*\""
-    private static let toWay = "oifname \"\(WayNumber.prefix)*\""
-    private static let wayMarks = "\(WayNumber.marks.lowerBound)-\(WayNumber.marks.upperBound)"
-    private static let isPublished = "ct mark \(WayNumber.attachedMark)-\(WayNumber.marks.upperBound)"
-    private static let isOutbound = "ct original zone \(WayNumber.zones.lowerBound)-\(WayNumber.zones.upperBound)"
-    private static let allowedMark = WayNumber.marks.upperBound + 1
+    private static let fromEgress = "iifname \"\(EgressID.prefix)*\""
+    private static let toEgress = "oifname \"\(EgressID.prefix)*\""
+    private static let wayMarks = "\(EgressID.marks.lowerBound)-\(EgressID.marks.upperBound)"
+    private static let isPublished = "ct mark \(EgressID.attachedMark)-\(EgressID.marks.upperBound)"
+    private static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
+    private static let allowedMark = EgressID.marks.upperBound + 1
     private static let refusal = "reject with icmpx admin-prohibited"
-    /// Source ports for machines' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
-    /// those in between: a machine with such a port would speak for that server, and get its packets.
+    /// Source ports for workloads' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
+    /// those in between: a workload with such a port would speak for that server, and get its packets.
     private static let sourcePorts = [10_000...29_999, 61_000...65_535]
 
     /// Translations come just ahead of those of Docker and podman, whose networks a tenant's may overlap.
@@ -39,9 +39,9 @@ extension HostPlan {
     ]
 
     mutating func addPacketRules() {
-        // A mark without its route must not send packets for a machine to the host's network, nor the host's errors for it.
+        // A mark without its route must not send packets for a workload to the host's network, nor the host's errors for it.
         for chain in ["forward", "last"] {
-            append(chain, "meta mark \(Self.wayMarks) oifname != \"\(WayNumber.prefix)*\" drop")
+            append(chain, "meta mark \(Self.wayMarks) oifname != \"\(EgressID.prefix)*\" drop")
         }
         for attachment in attachments { addRules(from: attachment) }
         for attachment in attachments {
@@ -49,28 +49,28 @@ extension HostPlan {
             append("forward", "\(to) ct status dnat accept", "\(to) drop")
             append("outward", "\(to) ct status dnat masquerade")
         }
-        if !ways.isEmpty {
+        if !egresses.isEmpty {
             addSteering()
             addAdmission()
-            addWayFilters()
+            addEgressFilters()
             addSourceTranslation()
         }
         addForwards()
     }
 
-    /// Machines reach the attachment's own addresses, and nothing else of the host or behind it. Above all they can't send tunnel
+    /// Workloads reach the attachment's own addresses, and nothing else of the host or behind it. Above all they can't send tunnel
     /// packets, which would enter any tenant's network.
-    private mutating func addRules(from attachment: HostWishes.Attachment) {
+    private mutating func addRules(from attachment: DesiredHostState.Attachment) {
         let from = "iifname \"\(attachment.leg.interface)\""
         dropLoopback(from)
         append(
-            "input", "\(from) meta l4proto 47 drop", "\(from) udp dport \(set(wishes.tunnelPorts)) drop",
+            "input", "\(from) meta l4proto 47 drop", "\(from) udp dport \(set(desired.tunnelPorts)) drop",
             "\(from) ct direction reply accept",
             "\(from) icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept")
         for own in attachment.settings.addresses {
             let ip = own.address.family.keyword
             append("input", "\(from) \(ip) daddr \(own.address) accept")
-            // With any other source, the answers would go to a place of the sender's choice.
+            // With any other source, the replies would go to a place of the sender's choice.
             let isHairpin = "\(ip) saddr \(own.network) ct direction original ct original \(ip) daddr \(own.address)"
             append("forward", "\(from) \(Self.isPublished) \(isHairpin) accept")
         }
@@ -85,35 +85,35 @@ extension HostPlan {
     }
 
     private mutating func addSteering() {
-        let numbers = ways.map(\.number)
-        dropLoopback(Self.fromWay)
+        let numbers = egresses.map(\.number)
+        dropLoopback(Self.fromEgress)
         append(
             "early",
-            "\(Self.fromWay) ct original zone set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.zone)" }))",
-            "\(Self.fromWay) meta mark set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.mark)" }))")
-        append("late", "\(Self.fromWay) meta mark set 0")
+            "\(Self.fromEgress) ct original zone set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.zone)" }))",
+            "\(Self.fromEgress) meta mark set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.mark)" }))")
+        append("late", "\(Self.fromEgress) meta mark set 0")
         for chain in ["late", "own"] {
             append(
                 chain,
                 "ct direction reply meta mark set ct original zone map \(set(numbers.map { "\($0.zone) : \($0.mark)" }))",
                 "ct direction original ct mark \(Self.wayMarks) meta mark set ct mark")
         }
-        append("last", "\(Self.toWay) meta mark set 0")
+        append("last", "\(Self.toEgress) meta mark set 0")
     }
 
     private mutating func addAdmission() {
-        append("admit", "\(Self.fromWay) goto from_way")
+        append("admit", "\(Self.fromEgress) goto from_way")
         append(
             "from_way", "ct direction original ct state established,related accept",
-            // Answers have no zone, so a machine could make up one for another tenant's connection, or for the host's.
-            "ct direction reply iifname . ct mark \(set(ways.map { "\"\($0.number.interface)\" . \($0.number.mark)" })) accept",
+            // Replies have no zone, so a workload could make up one for another tenant's connection, or for the host's.
+            "ct direction reply iifname . ct mark \(set(egresses.map { "\"\($0.number.interface)\" . \($0.number.mark)" })) accept",
             "ct state != new drop", "fib saddr type local drop",
-            "meta l4proto != \(set(ExitPolicy.protocols)) \(Self.refusal)",
+            "meta l4proto != \(set(EgressPolicy.protocols)) \(Self.refusal)",
             "goto exit_policy")
         for entry in policy.entries {
-            let way = ways.first { $0.way.router == entry.router }
-            if entry.router != nil, way == nil { continue }
-            var words = way.map { ["iifname \"\($0.number.interface)\""] } ?? []
+            let egress = egresses.first { $0.egress.router == entry.router }
+            if entry.router != nil, egress == nil { continue }
+            var words = egress.map { ["iifname \"\($0.number.interface)\""] } ?? []
             if let number = entry.ipProtocol { words.append("meta l4proto \(number)") }
             if !entry.ports.isEmpty { words.append("th dport \(set(entry.ports))") }
             switch entry.verdict {
@@ -131,11 +131,11 @@ extension HostPlan {
         append("exit_policy", "fib daddr type { local, broadcast, multicast, anycast } drop")
     }
 
-    private mutating func addWayFilters() {
-        let from = Self.fromWay
+    private mutating func addEgressFilters() {
+        let from = Self.fromEgress
         let exits = state.links.filter { link in state.exits.values.contains { $0.contains(link.name) } }.map(\.index)
         append("input", "meta mark \(Self.wayMarks) drop")
-        append("forward", "\(Self.toWay) meta mark \(Self.wayMarks) accept", "\(Self.toWay) drop")
+        append("forward", "\(Self.toEgress) meta mark \(Self.wayMarks) accept", "\(Self.toEgress) drop")
         // The policy hasn't seen a destination that another program has translated, as kube-proxy does.
         if !exits.isEmpty { append("forward", "\(from) ct status & dnat == 0 oif \(set(exits)) accept") }
         for chain in ["input", "forward"] {
@@ -143,15 +143,15 @@ extension HostPlan {
                 chain, "\(from) ct direction reply accept", "\(from) ct mark \(Self.allowedMark) accept",
                 "\(from) \(Self.refusal)")
         }
-        // Answers to such a port would take tunnel packets away from the host.
-        append("last", "\(Self.isOutbound) ct direction original udp sport \(set(wishes.tunnelPorts)) drop")
+        // Replies to such a port would take tunnel packets away from the host.
+        append("last", "\(Self.isOutbound) ct direction original udp sport \(set(desired.tunnelPorts)) drop")
     }
 
     private mutating func addSourceTranslation() {
-        for (way, number) in ways {
-            for family in Transit.families where !way.inside.contains(.all(family)) {
+        for (egress, number) in egresses {
+            for family in Transit.families where !egress.inside.contains(.all(family)) {
                 let targets = (localTargets[number.mark] ?? []).filter { $0.family == family }.sorted()
-                let networks = Set(way.inside + ExitPolicy.hostOnly).filter { $0.family == family }
+                let networks = Set(egress.inside + EgressPolicy.hostOnly).filter { $0.family == family }
                 let inside = networks.filter { own in !networks.contains { $0.length < own.length && $0.overlaps(own) }
                 }.sorted()
                 if targets.isEmpty { continue }
@@ -163,9 +163,9 @@ extension HostPlan {
                         + "ct original zone 0 snat \(ip) to \(ip) saddr")
             }
         }
-        for own in wishes.transit {
-            append("outward", "\(Self.toWay) snat \(own.family.keyword) to \(own)")
-            append("own_outward", "\(Self.fromWay) snat \(own.family.keyword) to \(Transit.router(own.family))")
+        for own in desired.transit {
+            append("outward", "\(Self.toEgress) snat \(own.family.keyword) to \(own)")
+            append("own_outward", "\(Self.fromEgress) snat \(own.family.keyword) to \(Transit.router(own.family))")
         }
         for number in PublishedPort.Transport.allCases.map(\.number) {
             let ports = freeSourcePorts(number)
@@ -204,7 +204,7 @@ extension HostPlan {
             words.append("meta l4proto \(forward.ipProtocol) th dport \(ports)")
             if !forward.except.isEmpty { words.append("th dport != \(set(forward.except))") }
             words.append("ct mark set \(forward.mark)")
-            if forward.mark != WayNumber.attachedMark { words.append("meta mark set \(forward.mark)") }
+            if forward.mark != EgressID.attachedMark { words.append("meta mark set \(forward.mark)") }
             words.append("dnat \(family.keyword) to " + (family == .ipv4 ? "\(forward.target)" : "[\(forward.target)]"))
             if ports.first == ports.last {
                 words.append(": \(forward.targetPort)")
@@ -220,14 +220,14 @@ extension HostPlan {
     /// A host that forwards only for the node's sake doesn't become a router for its neighbors.
     mutating func keepCardsApart() {
         let exits = Set(state.exits.values.joined())
-        let cards = state.links.filter { $0.isCard || exits.contains($0.name) }
+        let nics = state.links.filter { $0.isNIC || exits.contains($0.name) }
         for family in Transit.families where !state.routes.contains(family) {
             guard network.forwarding.contains(family) || state.forwards.contains(family) else { continue }
-            for card in cards {
+            for nic in nics {
                 // A bridge's own frames may pass this chain too (br_netfilter).
-                let others = cards.filter { $0 != card || card.kind != "bridge" }.map(\.index)
+                let others = nics.filter { $0 != nic || nic.kind != "bridge" }.map(\.index)
                 if !others.isEmpty {
-                    append("forward", "meta nfproto \(family) iif \(card.index) oif \(set(others)) drop")
+                    append("forward", "meta nfproto \(family) iif \(nic.index) oif \(set(others)) drop")
                 }
             }
         }

@@ -22,12 +22,12 @@ extension HostPlan {
                     ?? "to the host itself, by reach", false
             )
         }
-        guard let card = state.links.first(where: { links.contains($0.index) })?.name else {
+        guard let nic = state.links.first(where: { links.contains($0.index) })?.name else {
             return ("the host has no route to \(destination)", true)
         }
-        guard verdict == .allowed || state.exits.values.contains(where: { $0.contains(card) }) else {
-            return ("refused by the host: behind \(card), which has no default route", true)
+        guard verdict == .allowed || state.exits.values.contains(where: { $0.contains(nic) }) else {
+            return ("refused by the host: behind \(nic), which has no default route", true)
         }
-        return ("leaves by \(card), with the host's address there", false)
+        return ("leaves by \(nic), with the host's address there", false)
     }
 }

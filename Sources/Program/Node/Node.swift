@@ -162,7 +162,7 @@ package final class Node: Sendable {
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
         let configuration = NodeConfiguration(directory: directory, socket: socket)
-        var reconciler = HostReconciler(prefixes: HostWishes.prefixes, file: configuration.switchesFile)
+        var reconciler = HostReconciler(prefixes: DesiredHostState.prefixes, file: configuration.switchesFile)
         if let failure = try reconciler.apply(HostNetwork(), to: reconciler.survey()).failure { print(failure) }
         // The guards of the userspace engine, if it has left any.
         _ = try? HostTool().run(["nft", "delete table netdev selvage"])

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Another program's table that drops the packets of ways out. In nftables any table's drop is final.
+/// Another program's table that drops the packets of egress links. In nftables any table's drop is final.
 package struct Firewall: Sendable, Equatable {
     /// The program that owns the table.
     package enum Kind: String, Sendable {
@@ -26,7 +26,7 @@ package struct Firewall: Sendable, Equatable {
             // firewalld accepts translated connections by itself.
             let missing = (kind == .firewalld ? ["iifname"] : ["iifname", "oifname"]).filter { match in
                 !chains.values.contains {
-                    $0.reachedRules.contains { $0.contains(WayNumber.prefix) && $0.contains(match) }
+                    $0.reachedRules.contains { $0.contains(EgressID.prefix) && $0.contains(match) }
                 }
             }
             return missing.isEmpty ? nil : Firewall(kind: kind, table: table, chain: chain, missing: missing)
@@ -42,22 +42,24 @@ package struct Firewall: Sendable, Equatable {
 
     /// The commands that let the packets pass, as words.
     package var commands: [[String]] {
-        let ways = WayNumber.prefix + "+"
+        let egresses = EgressID.prefix + "+"
         return missing.flatMap { match -> [[String]] in
             let isInward = match == "iifname"
             switch kind {
-            case .ufw: return [["ufw", "route", "allow", isInward ? "in" : "out", "on", ways]]
+            case .ufw: return [["ufw", "route", "allow", isInward ? "in" : "out", "on", egresses]]
             case .firewalld:
                 return [
-                    ["firewall-cmd", "--permanent", "--zone=trusted", "--add-interface=\(ways)"],
+                    ["firewall-cmd", "--permanent", "--zone=trusted", "--add-interface=\(egresses)"],
                     ["firewall-cmd", "--reload"],
                 ]
             case .nftables:
-                return [["nft", "insert", "rule", table, chain, match, "'\"\(WayNumber.prefix)*\"'", "accept"]]
+                return [["nft", "insert", "rule", table, chain, match, "'\"\(EgressID.prefix)*\"'", "accept"]]
             case .docker, .iptables:
                 // Behind Docker's chains, the operator's own rules in DOCKER-USER still apply.
                 let program = table.hasPrefix("ip6") ? "ip6tables" : "iptables"
-                return [[program, kind == .docker ? "-A" : "-I", chain, isInward ? "-i" : "-o", ways, "-j", "ACCEPT"]]
+                return [
+                    [program, kind == .docker ? "-A" : "-I", chain, isInward ? "-i" : "-o", egresses, "-j", "ACCEPT"]
+                ]
             }
         }
     }
@@ -67,7 +69,7 @@ package struct Firewall: Sendable, Equatable {
         listing.tables.flatMap { table, chains -> [[String]] in
             guard kind(of: table, chain: "FORWARD", Array(chains.keys)) == .docker else { return [] }
             let present = ["iifname", "oifname"].filter { match in
-                chains["FORWARD"]?.rules.contains { $0 == "\(match) \"\(WayNumber.prefix)*\" counter accept" } ?? false
+                chains["FORWARD"]?.rules.contains { $0 == "\(match) \"\(EgressID.prefix)*\" counter accept" } ?? false
             }
             let added = Firewall(kind: .docker, table: table, chain: "FORWARD", missing: present).commands
             return added.map { $0.map { $0 == "-A" ? "-D" : $0 } }

@@ -15,10 +15,10 @@ package struct HostNetwork: Sendable, Equatable {
         package var addresses: [InterfaceAddress] = []
         /// Values by family and name, as `ipv4/rp_filter`.
         package var sysctls: [String: String] = [:]
-        /// The next hops of packets with the mark of the pair's ``WayNumber``. Such a link has no ARP.
+        /// The next hops of packets with the mark of the pair's ``EgressID``. Such a link has no ARP.
         package var gateways: [IPAddress] = []
-        /// Index of the card that receives the frames which this end sends with ``HostNetwork/sharingMark``.
-        package var card: Int32?
+        /// Index of the NIC that receives the frames which this end sends with ``HostNetwork/sharingMark``.
+        package var nic: Int32?
 
         package init(bound: String, name: String, mtu: Int) {
             self.bound = bound
@@ -33,24 +33,24 @@ package struct HostNetwork: Sendable, Equatable {
     package var forwards: [PortForward] = []
     /// The families that the host has to forward.
     package var forwarding: Set<AddressFamily> = []
-    /// Cards that receive frames for any MAC.
+    /// NICs that receive frames for any MAC.
     package var promiscuous: Set<String> = []
 
-    /// The mark of frames between a shared card's pair and the card.
+    /// The mark of frames between a shared NIC's pair and the NIC.
     package static let sharingMark: UInt32 = 0x5e00_0400
 
     package init() {}
 }
 
-/// The number of a router's way out on one host. The name of its interface keeps it across restarts.
+/// The number of a router's egress link on one host. The name of its interface keeps it across restarts.
 ///
-/// Tenants may have equal addresses, so no route leads to a machine. A connection that comes by a way has the way's zone, one
+/// Tenants may have equal addresses, so no route leads to a workload. A connection that comes by an egress link has the way's zone, one
 /// that goes there has its mark, and packets are routed by these. Marks avoid the bits of Kubernetes, podman and Tailscale.
-package struct WayNumber: Sendable, Hashable {
+package struct EgressID: Sendable, Hashable {
     package let value: UInt8
 
     package static let prefix = "sel-way"
-    package static let all = (1...255).map { WayNumber(value: $0) }
+    package static let all = (1...255).map { EgressID(value: $0) }
     /// The mark of connections to published ports that go by an attachment.
     package static let attachedMark: UInt32 = 0x5e00_0000
     package static let marks = attachedMark + 1...attachedMark + 255
@@ -61,7 +61,7 @@ package struct WayNumber: Sendable, Hashable {
     package var zone: UInt16 { Self.zones.lowerBound - 1 + UInt16(value) }
 }
 
-extension WayNumber {
+extension EgressID {
     package init?(interface: String) {
         guard interface.hasPrefix(Self.prefix), let value = UInt8(interface.dropFirst(Self.prefix.count)), value > 0
         else { return nil }

@@ -3,7 +3,7 @@ import Linux
 import Netlink
 import Wire
 
-/// Puts a ``HostNetwork`` in force, and mends what other programs do to it. Its methods block, and belong to one thread at a time.
+/// Puts a ``HostNetwork`` in force, and repairs what other programs do to it. Its methods block, and belong to one thread at a time.
 ///
 /// No pair is up without its rules. The rules change in one transaction; if that fails, the old rules and their pairs stay.
 package struct HostReconciler: Sendable {
@@ -13,7 +13,7 @@ package struct HostReconciler: Sendable {
         package var failures: [String: String] = [:]
         /// The reason why the rules or the host's settings aren't the wanted ones.
         package var failure: String?
-        /// Damage that was mended.
+        /// Damage that was repaired.
         package var reports: [HostReport] = []
         package var firewalls: [Firewall] = []
     }
@@ -21,7 +21,7 @@ package struct HostReconciler: Sendable {
     /// Beginnings of the names of all pairs' bound ends.
     private let prefixes: [String]
     private let tool: HostTool
-    private var switches: HostSwitches
+    private var settings: HostSettings
     /// The network whose rules are in force; `nil` at the start, and while they are damaged.
     private var installed: HostNetwork?
     /// The pairs as they were after the last round.
@@ -44,11 +44,11 @@ package struct HostReconciler: Sendable {
     package init(prefixes: [String], file: String, tool: HostTool = HostTool()) {
         self.prefixes = prefixes
         self.tool = tool
-        switches = HostSwitches(file: file)
+        settings = HostSettings(file: file)
     }
 
     /// Whether the host is known to have nothing of the node's.
-    package var isIdle: Bool { installed == HostNetwork() && switches.areUntouched }
+    package var isIdle: Bool { installed == HostNetwork() && settings.areUntouched }
 
     /// - Parameter isBound: whether an interface is bound to a port. Those of workloads are left out, so that a container's start needs no new plan.
     package mutating func survey(isBound: (String) -> Bool = { _ in false }) throws -> HostState {
@@ -65,8 +65,8 @@ package struct HostReconciler: Sendable {
         for exit in defaults ?? [] {
             state.exits[exit.family, default: []].formUnion(up.filter { exit.links.contains($0.index) }.map(\.name))
         }
-        state.forwards = Set([.ipv4, .ipv6].filter(switches.forwards))
-        state.routes = state.forwards.filter(switches.isRouter)
+        state.forwards = Set([.ipv4, .ipv6].filter(settings.forwards))
+        state.routes = state.forwards.filter(settings.isRouter)
         let release = (sysctlValue("kernel/osrelease") ?? "").split { !$0.isNumber }.compactMap { Int($0) }
         state.hasEgressHook = !release.lexicographicallyPrecedes([5, 16])
         state.checksSources = sysctlValue("net/ipv4/conf/all/rp_filter") != "0"
@@ -89,12 +89,12 @@ package struct HostReconciler: Sendable {
             for pair in new { try route.addBoundVeth(pair.bound, peer: pair.name, mtu: pair.mtu, mac: pair.mac) }
             if inspects { inspect(&outcome) }
             try install(network, hasNewLinks: !new.isEmpty)
-            try switches.apply(network, state, route)
+            try settings.apply(network, state, route)
         } catch { outcome.failure = "\(error)" }
         let current = new.isEmpty ? state : try survey()
         forgetConnections(ofNew: new, current)
         writePairs(network.pairs, current, route, &outcome)
-        outcome.firewalls = network.hasWays ? firewalls : []
+        outcome.firewalls = network.hasEgress ? firewalls : []
         return outcome
     }
 
@@ -106,7 +106,7 @@ package struct HostReconciler: Sendable {
         for bound in present {
             let name = state.peer(of: bound)?.name
             if name != nil, kept[bound] == name { continue }
-            if let way = name.flatMap(WayNumber.init(interface:)) { try route.stopSteering(mark: way.mark) }
+            if let egress = name.flatMap(EgressID.init(interface:)) { try route.stopSteering(mark: egress.mark) }
             try route.remove(bound)
         }
         return !present.isEmpty
@@ -131,7 +131,7 @@ package struct HostReconciler: Sendable {
             outcome.reports.append(HostReport(.rules, HostReport.authors(authors) + text))
         }
         // Docker closes forwarding by itself. Other firewalls are an operator's decision.
-        firewalls = (network.hasWays ? Firewall.all(in: listing, families: network.forwarding) : []).filter {
+        firewalls = (network.hasEgress ? Firewall.all(in: listing, families: network.forwarding) : []).filter {
             [tool] firewall in
             firewall.kind != .docker
                 || DroppedErrors.attempt("Docker's rules stay closed") {
@@ -142,7 +142,7 @@ package struct HostReconciler: Sendable {
 
     private mutating func install(_ network: HostNetwork, hasNewLinks: Bool) throws {
         // The kernel may remove the chains of a link with it, so after changes of links the old rules aren't known.
-        let hasSameLinks = !hasNewLinks && installed?.pairs.map(\.card) == network.pairs.map(\.card)
+        let hasSameLinks = !hasNewLinks && installed?.pairs.map(\.nic) == network.pairs.map(\.nic)
         let script = network.rules.script(after: hasSameLinks ? installed?.rules : nil)
         if !script.isEmpty {
             ruleChanges = try ruleChanges ?? RuleMonitor()
@@ -154,7 +154,7 @@ package struct HostReconciler: Sendable {
                 try tool.run(command, input: whole)
             }
         }
-        if !network.hasWays, installed?.hasWays != false {
+        if !network.hasEgress, installed?.hasEgress != false {
             DroppedErrors.attempt("rules for ways out stay in Docker's table") {
                 for command in Firewall.undoing(in: listing()) { try tool.run(command) }
             }
@@ -164,17 +164,18 @@ package struct HostReconciler: Sendable {
         isDamaged = false
     }
 
-    /// A new way may have the number of another tenant's earlier one.
+    /// A new egress link may have the number of another tenant's earlier one.
     private mutating func forgetConnections(ofNew pairs: [HostNetwork.Pair], _ state: HostState) {
-        let ways = pairs.compactMap { WayNumber(interface: $0.name) }
-        guard let forwards = installed?.forwards, forwards != tracked || !ways.isEmpty, !isIdle || tracked != nil else {
+        let egresses = pairs.compactMap { EgressID(interface: $0.name) }
+        guard let forwards = installed?.forwards, forwards != tracked || !egresses.isEmpty, !isIdle || tracked != nil
+        else {
             return
         }
         let own = Set(state.addresses.values.joined().map(\.address))
         tracked = forwards
         DroppedErrors.attempt("senders to a published port may not reach its new machine") {
             try TrackedConnection.forget { connection in
-                ways.contains { $0.zone == connection.original.zone || $0.mark == connection.mark }
+                egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark }
                     || connection.contradicts(forwards, hostAddresses: own)
             }
         }
@@ -184,13 +185,13 @@ package struct HostReconciler: Sendable {
         _ pairs: [HostNetwork.Pair], _ state: HostState, _ route: RouteNetlink, _ outcome: inout Outcome
     ) {
         let before = exchange(&settled, with: [:])
-        var mended: [String] = []
+        var repaired: [String] = []
         let last = exchange(&lastState, with: state)
         let current = Dictionary((installed?.pairs ?? []).map { ($0.bound, $0) }) { first, _ in first }
         let turns = (pairs.count - 1) / Self.pairsPerRound + 1
         rounds += 1
         // Whatever damaged one pair may have damaged all, so the next round verifies all.
-        defer { if !mended.isEmpty { lastState = HostState() } }
+        defer { if !repaired.isEmpty { lastState = HostState() } }
         for (place, wanted) in pairs.enumerated() {
             do {
                 guard let pair = current[wanted.bound], pair.name == wanted.name
@@ -204,17 +205,17 @@ package struct HostReconciler: Sendable {
                     && [pair.bound, pair.name].allSatisfy { state.link($0) == last.link($0) }
                 let isDue = !isUntouched || place % turns == rounds % turns
                 let wasWrong = try isDue && PairWriter(pair: pair, state: state, route: route).write(isKnown: isKnown)
-                if wasWrong, isKnown { mended.append(pair.name) }
+                if wasWrong, isKnown { repaired.append(pair.name) }
                 settled[pair.bound] = pair
             } catch { outcome.failures[wanted.bound] = "\(error)" }
         }
-        if mended.isEmpty { return }
+        if repaired.isEmpty { return }
         let text =
-            "another program changed the state, addresses or routes of \(HostReport.list(mended)): they were set again"
+            "another program changed the state, addresses or routes of \(HostReport.list(repaired)): they were set again"
         outcome.reports.append(HostReport(.links, text))
     }
 }
 
 extension HostNetwork {
-    fileprivate var hasWays: Bool { pairs.contains { !$0.gateways.isEmpty } }
+    fileprivate var hasEgress: Bool { pairs.contains { !$0.gateways.isEmpty } }
 }

@@ -56,6 +56,6 @@ extension RouteNetlink.Link {
 
     package func has(_ flag: Flag) -> Bool { flags & flag.rawValue != 0 }
 
-    /// Whether it is a network card, or made of some.
-    package var isCard: Bool { ["", "bond", "vlan"].contains(kind) && name != "lo" }
+    /// Whether it is a NIC, or made of some.
+    package var isNIC: Bool { ["", "bond", "vlan"].contains(kind) && name != "lo" }
 }

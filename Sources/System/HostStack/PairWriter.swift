@@ -65,21 +65,21 @@ struct PairWriter {
     }
 
     private func writeRoutes() throws -> Bool {
-        guard let way = WayNumber(interface: pair.name) else { return false }
+        guard let egress = EgressID(interface: pair.name) else { return false }
         let index = try route.index(of: pair.name)
         // One lookup tries both the rule and the route.
-        let missing = pair.gateways.filter { route.route(to: $0, mark: way.mark)?.links != [index] }
-        for gateway in missing { try route.steer(mark: way.mark, to: gateway, on: pair.name) }
+        let missing = pair.gateways.filter { route.route(to: $0, mark: egress.mark)?.links != [index] }
+        for gateway in missing { try route.steer(mark: egress.mark, to: gateway, on: pair.name) }
         return !missing.isEmpty
     }
 
     private func writeRedirection(isKnown: Bool) throws -> Bool {
-        guard let card = pair.card else { return false }
+        guard let nic = pair.nic else { return false }
         let control = try TrafficControl()
         let index = try route.index(of: pair.name)
         let holder = try control.holders()[index] ?? control.addHolder(to: index)
         if isKnown, try control.filters(of: index, holder).hasOthers { return false }
-        try control.redirect(mark: HostNetwork.sharingMark, sentBy: index, into: card)
+        try control.redirect(mark: HostNetwork.sharingMark, sentBy: index, into: nic)
         return true
     }
 }

@@ -2,7 +2,7 @@
 import Netlink
 import Wire
 
-/// Ports of the host's addresses of one family that are translated to those of a machine.
+/// Ports of the host's addresses of one family that are translated to those of a workload.
 package struct PortForward: Sendable, Equatable {
     package var ipProtocol: UInt8
     /// `nil`: all addresses of the target's family.
@@ -11,9 +11,9 @@ package struct PortForward: Sendable, Equatable {
     /// Ports among these that servers of the host keep, in order.
     package var except: [UInt16] = []
     package var target: IPAddress
-    /// The machine's port for the first of ``ports``.
+    /// The workload's port for the first of ``ports``.
     package var targetPort: UInt16
-    /// See ``WayNumber``.
+    /// See ``EgressID``.
     package var mark: UInt32
 
     package init(
@@ -39,7 +39,7 @@ package struct PortForward: Sendable, Equatable {
 extension TrackedConnection {
     /// Whether a new connection with the same headers would go elsewhere. A steady sender would keep the old entry for ever.
     package func contradicts(_ forwards: [PortForward], hostAddresses: Set<IPAddress>) -> Bool {
-        let isOurs = mark == WayNumber.attachedMark || WayNumber.marks.contains(mark)
+        let isOurs = mark == EgressID.attachedMark || EgressID.marks.contains(mark)
         // A TCP connection with the host itself ends by itself.
         guard
             isOurs || original.ipProtocol != IPProtocol.tcp && original.destination.map(hostAddresses.contains) == true

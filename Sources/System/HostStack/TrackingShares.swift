@@ -2,7 +2,7 @@
 import Linux
 import Netlink
 
-/// Keeps ways out from filling the kernel's table of connections, which the host's tunnels and its own servers need too.
+/// Keeps egress links from filling the kernel's table of connections, which the host's tunnels and its own servers need too.
 ///
 /// A rule that counts would walk a list for each new connection. So the table is read instead, and only when it is half full.
 package struct TrackingShares: Sendable {
@@ -12,7 +12,7 @@ package struct TrackingShares: Sendable {
 
     package init() {}
 
-    /// The zones of the ways with more than an equal share of half the table.
+    /// The zones of the egress links with more than an equal share of half the table.
     @available(*, noasync)
     package mutating func crowdedZones() throws -> Set<UInt16> {
         let numbers = ["count", "max"].compactMap {
@@ -23,7 +23,7 @@ package struct TrackingShares: Sendable {
             return []
         }
         if let last, monotonicNanoseconds() < last.read + Self.interval { return last.zones }
-        let counts = try TrackedConnection.countsByZone().filter { WayNumber.zones.contains($0.key) }
+        let counts = try TrackedConnection.countsByZone().filter { EgressID.zones.contains($0.key) }
         let zones = Set(counts.filter { $0.value > half / counts.count }.keys)
         last = (zones, monotonicNanoseconds())
         return zones

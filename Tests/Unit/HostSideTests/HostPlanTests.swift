@@ -29,7 +29,7 @@ import Wire
         state.addresses["eth0"] = [try InterfaceAddress(parsing: "192.0.2.1/24")]
     }
 
-    private var plan: HostPlan { HostPlan(HostWishes(topology, host: "h1"), in: HostSurroundings(state)) }
+    private var plan: HostPlan { HostPlan(DesiredHostState(topology, host: "h1"), in: HostEnvironment(state)) }
 
     @discardableResult
     private mutating func connect(_ interface: String, _ fields: Value) throws -> Port {
@@ -48,7 +48,7 @@ import Wire
         let port = try connect("c1", ["bridge": .string(bridge), "published": [["port": "8080", "target": "80"]]])
         #expect(plan.network.forwards.map(\.target) == port.addresses.map(\.address))
         topology.ports[port.path]?.addresses = [try InterfaceAddress(parsing: address)]
-        #expect(plan.network.forwards.isEmpty && plan.shortfalls.contains { $0.subject == "\(port.path)" })
+        #expect(plan.network.forwards.isEmpty && plan.issues.contains { $0.subject == "\(port.path)" })
     }
 
     @Test mutating func `a way keeps the number of its interface`() {

@@ -9,12 +9,12 @@ extension HostPlan {
 
     /// The alarms about all that the plan leaves out, or that couldn't be applied.
     func alarms(after outcome: HostReconciler.Outcome) -> [Alarm] {
-        var alarms = shortfalls.map { Alarm(Self.kind(of: $0.subject), about: $0.subject, $0.cause, remedy: $0.remedy) }
+        var alarms = issues.map { Alarm(Self.kind(of: $0.subject), about: $0.subject, $0.cause, remedy: $0.remedy) }
         let remedy = "fix the cause; the node keeps retrying"
         for (pair, reason) in outcome.failures {
             alarms.append(
                 Alarm(
-                    Self.kind(of: pair), about: pair, "\(purposes[pair] ?? pair) doesn't work: \(reason)",
+                    Self.kind(of: pair), about: pair, "\(descriptions[pair] ?? pair) doesn't work: \(reason)",
                     remedy: remedy))
         }
         if let reason = outcome.failure {

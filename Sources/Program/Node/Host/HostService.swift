@@ -15,7 +15,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// Keeps the host's own network as the topology needs it: attachments, ways out, shared cards and published ports.
+/// Keeps the host's own network as the topology needs it: attachments, egress links, shared NICs and published ports.
 ///
 /// A round reads the host, makes a `HostPlan` if anything differs, and has `HostReconciler` apply it.
 final class HostService: NodeService {
@@ -28,7 +28,7 @@ final class HostService: NodeService {
     private let switchesFile: String
     private struct Progress {
         var reconciler: HostReconciler?
-        var wishes: (revision: UInt64, value: HostWishes)?
+        var desired: (revision: UInt64, value: DesiredHostState)?
         var servers = HostServers()
         var shares = TrackingShares()
         var damage = HostAlarms()
@@ -64,7 +64,7 @@ final class HostService: NodeService {
         [
             Controller("host-network", on: [Self.awaited], every: .seconds(1), thread: worker) { [self] _ in reconcile()
             }.with(initialDelay: .seconds(1)),
-            Controller("host-addresses", every: .seconds(2)) { [self] _ in if hasWays { await others.ask() } },
+            Controller("host-addresses", every: .seconds(2)) { [self] _ in if hasEgress { await others.ask() } },
         ]
     }
 
@@ -76,18 +76,18 @@ final class HostService: NodeService {
 
     func stop() { worker.finish() }
 
-    private var hasWays: Bool { replica.state.topology.routers.values.contains { $0.outside == .hosts } }
+    private var hasEgress: Bool { replica.state.topology.routers.values.contains { $0.outside == .hosts } }
 
     // MARK: - Requests
 
     /// Runs a round now. Throws if it fails for a port.
     func update(for port: Port?) async throws {
-        if hasWays, !others.areKnown { await others.ask() }
+        if hasEgress, !others.areKnown { await others.ask() }
         try await worker.run { [self] in
             if isStopping.load(ordering: .relaxed) { throw StoreRefusal.stopped("it is shutting down") }
             try round(inspects: false)
             guard let port, let (plan, outcome) = latest.withLock({ $0 }) else { return }
-            if let own = plan.shortfalls.first(where: {
+            if let own = plan.issues.first(where: {
                 $0.isRefusal && ["\(port.path)", port.interface].contains($0.subject)
             }) {
                 throw MachineError(.inUse, agent.host, own.cause, own.remedy)
@@ -98,10 +98,10 @@ final class HostService: NodeService {
         }
     }
 
-    /// Has ways out and their published ports follow the topology, for a caller who waits for a change.
+    /// Has egress links and their published ports follow the topology, for a caller who waits for a change.
     func catchUp(seconds: Double) async -> Bool {
         let revision = replica.state.topology.revision
-        guard hasWays else { return true }
+        guard hasEgress else { return true }
         if !others.areKnown { await others.ask() }
         let deadline = ContinuousClock.now + .seconds(seconds)
         if handled.load(ordering: .relaxed) < revision { runtime.fire(Self.awaited) }
@@ -113,7 +113,7 @@ final class HostService: NodeService {
 
     private func exposure() async throws -> Exposure {
         let plan = latest.withLock { $0?.plan }
-        if let plan, !plan.wishes.isEmpty { return plan.exposure }
+        if let plan, !plan.desired.isEmpty { return plan.exposure }
         return try await hostThread.run { Exposure(try HostState(RouteNetlink()), forwards: []) }
     }
 
@@ -156,25 +156,25 @@ final class HostService: NodeService {
             var reconciler =
                 progress.reconciler
                 ?? HostReconciler(
-                    prefixes: HostWishes.prefixes, file: switchesFile,
+                    prefixes: DesiredHostState.prefixes, file: switchesFile,
                     tool: HostTool { [unowned self] in noteHang(of: $0) })
             defer { progress.reconciler = reconciler }
-            let known = progress.wishes?.revision == topology.revision ? progress.wishes?.value : nil
-            let wishes = known ?? HostWishes(topology, host: agent.host)
-            progress.wishes = (topology.revision, wishes)
+            let known = progress.desired?.revision == topology.revision ? progress.desired?.value : nil
+            let desired = known ?? DesiredHostState(topology, host: agent.host)
+            progress.desired = (topology.revision, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             let last = latest.withLock { $0?.plan }
-            if wishes.isEmpty, last?.wishes == wishes, reconciler.isIdle {
+            if desired.isEmpty, last?.desired == desired, reconciler.isIdle {
                 return progress.damage.show([], on: replica.alarms)
             }
             let (bound, vital) = (topology.ports.bound(to: agent.host), agent.vitalInterfaces)
             let state = try reconciler.survey { bound[$0] != nil && vital[$0] == nil }
-            var surroundings = surroundings(of: wishes, state, &progress)
-            surroundings.otherHosts = areOthersKnown ? others.all : nil
-            let isSame = last?.wishes == wishes && last?.surroundings == surroundings
-            let plan = (isSame ? last : nil) ?? HostPlan(wishes, in: surroundings)
-            let outcome = try reconciler.apply(plan.network, to: surroundings.state, inspects: inspects)
+            var environment = environment(of: desired, state, &progress)
+            environment.otherHosts = areOthersKnown ? others.all : nil
+            let isSame = last?.desired == desired && last?.environment == environment
+            let plan = (isSame ? last : nil) ?? HostPlan(desired, in: environment)
+            let outcome = try reconciler.apply(plan.network, to: environment.state, inspects: inspects)
             latest.withLock { $0 = (plan, outcome) }
             progress.damage.show(outcome.reports, on: replica.alarms)
             let alarms = plan.alarms(after: outcome)
@@ -183,24 +183,25 @@ final class HostService: NodeService {
     }
 
     @available(*, noasync)
-    private func surroundings(of wishes: HostWishes, _ state: HostState, _ progress: inout Progress) -> HostSurroundings
+    private func environment(of desired: DesiredHostState, _ state: HostState, _ progress: inout Progress)
+        -> HostEnvironment
     {
-        var surroundings = HostSurroundings(state)
-        surroundings.listeners =
+        var environment = HostEnvironment(state)
+        environment.listeners =
             DroppedErrors.attempt("published ports may hide servers of the host") {
-                try progress.servers.find(at: wishes.contestedPorts)
+                try progress.servers.find(at: desired.contestedPorts)
             } ?? []
-        surroundings.listeners.formUnion(ownPorts)
-        for path in wishes.machines {
-            surroundings.leases[path] = Transit.families.compactMap {
+        environment.listeners.formUnion(ownPorts)
+        for path in desired.workloads {
+            environment.leases[path] = Transit.families.compactMap {
                 agent.state.leasedAddress(at: .port(path), family: $0)
             }
         }
-        if hasWays {
-            surroundings.crowdedZones =
+        if hasEgress {
+            environment.crowdedZones =
                 DroppedErrors.attempt("a router may take all connections") { try progress.shares.crowdedZones() } ?? []
         }
-        return surroundings
+        return environment
     }
 
     /// The node's own ports. The first round comes before it listens.

@@ -4,11 +4,11 @@ import Linux
 import Netlink
 import Wire
 
-/// Settings of the whole host that the node turns on: forwarding, and promiscuous cards. A file notes which were off before.
-struct HostSwitches {
+/// Settings of the whole host that the node turns on: forwarding, and promiscuous NICs. A file notes which were off before.
+struct HostSettings {
     /// Must end with a boot, as the settings do.
     private let file: String
-    /// Names of sysctls and of cards.
+    /// Names of sysctls and of NICs.
     private var turnedOn: Set<String>
 
     init(file: String) {
@@ -39,10 +39,10 @@ struct HostSwitches {
         let name = Self.forwarding(family)
         if family == .ipv6, !isRouter(family) {
             // A host that forwards ignores router advertisements, and drops the default routes that they gave it.
-            let cards = state.links.filter { $0.isCard || $0.kind == "bridge" }.map(\.name)
-            for card in Set(state.exits.values.joined()).union(cards)
-            where sysctlValue("net/ipv6/conf/\(card)/accept_ra") == "1" {
-                setSysctl("net/ipv6/conf/\(card)/accept_ra", "2")
+            let nics = state.links.filter { $0.isNIC || $0.kind == "bridge" }.map(\.name)
+            for nic in Set(state.exits.values.joined()).union(nics)
+            where sysctlValue("net/ipv6/conf/\(nic)/accept_ra") == "1" {
+                setSysctl("net/ipv6/conf/\(nic)/accept_ra", "2")
             }
         }
         if sysctlValue(name) != "1" {
@@ -51,9 +51,9 @@ struct HostSwitches {
             turnedOn.insert(name)
         }
         // IPv4 asks the link that a packet arrives by.
-        for card in state.exits[.ipv4] ?? []
-        where family == .ipv4 && sysctlValue("net/ipv4/conf/\(card)/forwarding") == "0" {
-            setSysctl("net/ipv4/conf/\(card)/forwarding", "1")
+        for nic in state.exits[.ipv4] ?? []
+        where family == .ipv4 && sysctlValue("net/ipv4/conf/\(nic)/forwarding") == "0" {
+            setSysctl("net/ipv4/conf/\(nic)/forwarding", "1")
         }
     }
 

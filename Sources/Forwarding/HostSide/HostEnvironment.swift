@@ -6,7 +6,7 @@ import Topology
 import Wire
 
 /// All that a ``HostPlan`` depends on besides the topology.
-package struct HostSurroundings: Sendable, Equatable {
+package struct HostEnvironment: Sendable, Equatable {
     package var state: HostState
     /// The host's own servers at ports that are to be published.
     package var listeners: Set<Listener> = []
@@ -19,7 +19,7 @@ package struct HostSurroundings: Sendable, Equatable {
     package init(_ state: HostState) { self.state = state }
 }
 
-/// A host's addresses, and the ports there that lead to machines. All other ports may be the host's own services.
+/// A host's addresses, and the ports there that lead to workloads. All other ports may be the host's own services.
 package struct Exposure: Record {
     package var addresses: Set<IPAddress> = []
     package var published: [PublishedPort] = []
@@ -34,7 +34,7 @@ package struct Exposure: Record {
 extension Exposure {
     package init(_ state: HostState, forwards: [PortForward]) {
         addresses = Set(state.addresses.values.joined().map(\.address)).filter { address in
-            !ExitPolicy.hostOnly.contains { $0.contains(address) }
+            !EgressPolicy.hostOnly.contains { $0.contains(address) }
         }
         for transport in PublishedPort.Transport.allCases {
             for forward in forwards where forward.ipProtocol == transport.number {

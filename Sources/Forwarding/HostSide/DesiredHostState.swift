@@ -4,14 +4,14 @@ import Topology
 import Wire
 
 /// The parts of a topology that concern one host's own network.
-package struct HostWishes: Sendable, Equatable {
+package struct DesiredHostState: Sendable, Equatable {
     struct Attachment: Equatable {
         var bridge: DevicePath
         var settings: GuestSettings
         var leg: HostLeg { HostLeg(bridge) }
     }
 
-    struct Way: Equatable {
+    struct Egress: Equatable {
         var router: DevicePath
         var families: Set<AddressFamily>
         var reach: [Reach]
@@ -22,33 +22,33 @@ package struct HostWishes: Sendable, Equatable {
         var bound: String { HostInterface.name(outsideOf: router) }
     }
 
-    struct SharedCard: Equatable {
+    struct SharedNIC: Equatable {
         var name: String
         var port: PortPath
-        /// MACs of the bridge's routers. Those of machines are learned.
+        /// MACs of the bridge's routers. Those of workloads are learned.
         var routers: [MACAddress]
     }
 
-    /// Published ports of one machine or pool.
-    struct Entrance: Equatable {
+    /// Published ports of one workload or pool.
+    struct PublishedTarget: Equatable {
         /// The port or the router that has the setting.
         var owner: String
         var ports: [PublishedPort]
         /// The bound end of the pair that leads there.
         var pair: String
         var targets: [IPAddress]
-        /// The machine, if it may have leased its addresses.
-        var machine: PortPath?
-        /// Whether the machine is on this host, so that its answers come here whoever the client is.
+        /// The workload, if it may have leased its addresses.
+        var workload: PortPath?
+        /// Whether the workload is on this host, so that its replies come here whoever the client is.
         var isLocal: Bool
         /// Whether the runtime has bound the ports, so that no server of the host can have them.
         var isReserved = false
     }
 
     var attachments: [Attachment] = []
-    var ways: [Way] = []
-    var cards: [SharedCard] = []
-    var entrances: [Entrance] = []
+    var egresses: [Egress] = []
+    var nics: [SharedNIC] = []
+    var publishedTargets: [PublishedTarget] = []
     /// Containers whose published ports none of their networks leads to.
     var unreachable: [PortPath] = []
     /// See `Transit`.
@@ -61,11 +61,11 @@ package struct HostWishes: Sendable, Equatable {
     /// Beginnings of the names of all pairs' bound ends.
     package static let prefixes = [HostLeg.prefix, HostInterface.outsidePrefix, HostInterface.sharingPrefix]
 
-    package var isEmpty: Bool { attachments.isEmpty && ways.isEmpty && cards.isEmpty && unreachable.isEmpty }
-    /// The ports whose leases ``HostSurroundings`` needs.
-    package var machines: [PortPath] { entrances.compactMap(\.machine) }
+    package var isEmpty: Bool { attachments.isEmpty && egresses.isEmpty && nics.isEmpty && unreachable.isEmpty }
+    /// The ports whose leases ``HostEnvironment`` needs.
+    package var workloads: [PortPath] { publishedTargets.compactMap(\.workload) }
     /// The ports whose listeners it needs.
-    package var contestedPorts: [PublishedPort] { entrances.filter { !$0.isReserved }.flatMap(\.ports) }
+    package var contestedPorts: [PublishedPort] { publishedTargets.filter { !$0.isReserved }.flatMap(\.ports) }
 
     package init(_ topology: Topology, host: String) {
         let ports = topology.ports(on: host, where: \.concernsHost)
@@ -73,12 +73,12 @@ package struct HostWishes: Sendable, Equatable {
             if HostLeg(port) != nil {
                 attachments.append(
                     Attachment(bridge: port.path.device, settings: GuestSettings(of: port, on: host, in: topology)))
-            } else if let card = port.card {
+            } else if let nic = port.card {
                 let linked = topology.ports.linked(of: port.path.device).compactMap {
                     $0.peer.flatMap { topology.ports[$0] }
                 }
-                cards.append(
-                    SharedCard(name: card, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits }))
+                nics.append(
+                    SharedNIC(name: nic, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits }))
             }
         }
         for router in topology.forwards(host) ? topology.outsideRouters : [] { add(router, topology, host) }
@@ -95,22 +95,22 @@ package struct HostWishes: Sendable, Equatable {
         let networks = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses).map(\.network)
         let known =
             networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
-        let way = Way(
+        let egress = Egress(
             router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
             routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
-        ways.append(way)
+        egresses.append(egress)
         let pools = topology.publishedAddresses(of: router)
         for publication in router.publications where publication.isOn(host) {
             let path = publication.machine(behind: router.path)
-            let machine = path.flatMap { topology.ports[$0] }
-            entrances.append(
-                Entrance(
-                    owner: "\(router.path)", ports: [publication.published], pair: way.bound,
-                    targets: machine?.addresses.map(\.address)
+            let workload = path.flatMap { topology.ports[$0] }
+            publishedTargets.append(
+                PublishedTarget(
+                    owner: "\(router.path)", ports: [publication.published], pair: egress.bound,
+                    targets: workload?.addresses.map(\.address)
                         ?? pools.filter { $0.pool == publication.pool }.map(\.address),
-                    machine: path,
-                    isLocal: machine?.host == host
-                        && topology.outsideRouter(of: machine?.path.device ?? router.path)?.path == router.path))
+                    workload: path,
+                    isLocal: workload?.host == host
+                        && topology.outsideRouter(of: workload?.path.device ?? router.path)?.path == router.path))
         }
     }
 
@@ -120,15 +120,15 @@ package struct HostWishes: Sendable, Equatable {
             $0.container ?? "\($0.path)"
         }
         for own in containers.values.sorted(by: { $0[0].tunnelKey < $1[0].tunnelKey }) {
-            if let entrance = own.compactMap({ entrance(to: $0, topology) }).first {
-                entrances.append(entrance)
+            if let published = own.compactMap({ published(to: $0, topology) }).first {
+                publishedTargets.append(published)
             } else {
                 unreachable.append(own[0].path)
             }
         }
     }
 
-    private func entrance(to port: Port, _ topology: Topology) -> Entrance? {
+    private func published(to port: Port, _ topology: Topology) -> PublishedTarget? {
         var targets = port.addresses.map(\.address)
         let attachment = attachments.first { $0.bridge == port.path.device }
         if let own = attachment?.settings.addresses {
@@ -136,10 +136,10 @@ package struct HostWishes: Sendable, Equatable {
             targets.removeAll { target in !own.contains { $0.network.contains(target) } }
         }
         let router = topology.outsideRouter(of: port.path.device)?.path
-        guard let pair = attachment?.leg.boundInterface ?? ways.first(where: { $0.router == router })?.bound else {
+        guard let pair = attachment?.leg.boundInterface ?? egresses.first(where: { $0.router == router })?.bound else {
             return nil
         }
-        return Entrance(
+        return PublishedTarget(
             owner: "\(port.path)", ports: port.published.joinedToRanges, pair: pair, targets: targets, isLocal: true,
             isReserved: port.owner == "podman")
     }

@@ -2,8 +2,8 @@
 import Topology
 import Wire
 
-/// Decides which connections machines may begin by their host. The host's rules and `selvage trace` both follow from it.
-package struct ExitPolicy: Sendable, Equatable {
+/// Decides which connections workloads may begin by their host. The host's rules and `selvage trace` both follow from it.
+package struct EgressPolicy: Sendable, Equatable {
     /// The decision about a new connection.
     package enum Verdict: Sendable, Equatable {
         /// An operator allowed it, by whatever link it leaves.
@@ -22,7 +22,7 @@ package struct ExitPolicy: Sendable, Equatable {
         var verdict: Verdict
     }
 
-    /// Others have no ports by which a host could tell machines apart, or are tunnels.
+    /// Others have no ports by which a host could tell workloads apart, or are tunnels.
     static let protocols = [IPProtocol.icmp, IPProtocol.tcp, IPProtocol.udp, IPProtocol.icmpv6, IPProtocol.sctp]
     /// Addresses that mean something else on each host.
     static let hostOnly =
@@ -38,28 +38,28 @@ package struct ExitPolicy: Sendable, Equatable {
     /// - Parameters:
     ///   - hosts: all hosts, this one too; `nil` if they aren't known yet.
     ///   - crowding: routers beyond their share of tracked connections.
-    init(_ wishes: HostWishes, hosts: [Exposure]?, crowding: [DevicePath]) {
+    init(_ desired: DesiredHostState, hosts: [Exposure]?, crowding: [DevicePath]) {
         guard let hosts else {
             entries = [Entry(verdict: .refused("it hasn't asked the other hosts for their addresses yet"))]
             return
         }
         // Hosts have addresses that nobody knows, as behind NAT. So no destination is safe.
-        let tunnels = wishes.tunnelPorts.map { PortRange($0, $0) }
+        let tunnels = desired.tunnelPorts.map { PortRange($0, $0) }
         entries = [
             Entry(ipProtocol: IPProtocol.udp, ports: tunnels, verdict: .refused("the port of the hosts' tunnels"))
         ]
         entries += crowding.map { Entry(router: $0, verdict: .refused("the router has too many connections")) }
-        for way in wishes.ways {
-            entries += way.reach.map {
+        for egress in desired.egresses {
+            entries += egress.reach.map {
                 Entry(
-                    router: way.router, networks: [$0.network], ipProtocol: $0.transport?.number,
+                    router: egress.router, networks: [$0.network], ipProtocol: $0.transport?.number,
                     ports: $0.ports.sorted(), verdict: .allowed)
             }
         }
         entries.append(
             Entry(networks: Self.hostOnly + Self.providers, verdict: .refused("an address for the host alone")))
         for host in hosts { addPublished(of: host) }
-        let addresses = wishes.tunnelAddresses.union(hosts.flatMap(\.addresses)).sorted().map { Prefix($0) }
+        let addresses = desired.tunnelAddresses.union(hosts.flatMap(\.addresses)).sorted().map { Prefix($0) }
         if !addresses.isEmpty { entries.append(Entry(networks: addresses, verdict: .refused("an address of a host"))) }
     }
 
