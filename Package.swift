@@ -118,7 +118,7 @@ let forwardingLayer: [Target] = [
             "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Log", "Netlink",
             "Simulation", "Topology", "Wire", deques,
         ]),
-    target("Forwarding/Names", ["Linux", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
+    target("Forwarding/Names", ["Linux", "Netlink", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
     target(
         "Forwarding/Health",
         ["CLinux", "FlowTables", "Linux", "Netlink", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix]),
@@ -144,8 +144,8 @@ let clusterLayer: [Target] = [
     target(
         "Cluster/Doctor",
         [
-            "Answers", "Client", "Consensus", "Diagnosis", "HTTP", "Linux", "Netlink", "Store", "TLS", "Topology",
-            "Wire", nioCore, nioHTTP, nioPosix,
+            "Answers", "Client", "Consensus", "Diagnosis", "HTTP", "HostStack", "Linux", "Netlink", "Store", "TLS",
+            "Topology", "Wire", nioCore, nioHTTP, nioPosix,
         ], small),
     target("Cluster/Console", ["CConsole", "HTTP", nioCore, nioHTTP], small),
     target(

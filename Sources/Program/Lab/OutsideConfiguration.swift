@@ -235,19 +235,20 @@ extension OutsideConfiguration.Program {
     static func frr(
         _ lines: [String], files: String, bfdInterval: UInt32 = OutsideConfiguration.defaultBFDInterval
     ) -> [Self] {
-        func program(_ name: String, _ text: String, _ more: [String] = [], socket: String? = nil) -> Self {
+        func program(_ name: String, _ text: String, socket: String? = nil) -> Self {
             Self(
                 arguments: [
                     "/usr/lib/frr/\(name)", "-f", "\(files)/\(name).conf", "-i", "\(files)/\(name).pid", "-z",
                     "\(files)/zserv.api", "--vty_socket", files, "-u", "root", "-g", "root", "-P", "0", "--log",
                     "stdout",
-                ] + more, files: ["\(files)/\(name).conf": text], socket: socket, package: "frr")
+                ] + FRRInstallation.options(of: name, in: files), files: ["\(files)/\(name).conf": text],
+                socket: socket, package: "frr")
         }
         let profile =
             "bfd\n profile quick\n  transmit-interval \(bfdInterval)\n  receive-interval \(bfdInterval)\n exit\nexit\n"
         return [
             program("zebra", "", socket: "\(files)/zserv.api"),
-            program("bfdd", profile, ["--bfdctl", "\(files)/bfdd.sock"], socket: "\(files)/bfdd.sock"),
+            program("bfdd", profile, socket: "\(files)/bfdd.vty"),
             program("bgpd", lines.fileText),
         ]
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Foundation
+import Gateway
 import Glibc
 import Linux
 import Manifest
@@ -71,6 +72,12 @@ extension Supervisor {
         let file = "\(directory.path)/group"
         try (lines.joined(separator: "\n") + "\n").write(toFile: file, atomically: true, encoding: .utf8)
         try SystemError.check(cl_mount_bind(file, "/etc/group"), "let root run FRRouting")
+        for (number, shared) in FRRInstallation.stateDirectories.enumerated()
+        where FRRInstallation.hasManager && access(shared, F_OK) == 0 {
+            let own = "\(directory.path)/frr\(number)"
+            mkdir(own, 0o755)
+            try SystemError.check(cl_mount_bind(own, shared), "give the lab its own \(shared)")
+        }
     }
 
     static func forward() {

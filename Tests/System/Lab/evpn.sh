@@ -92,11 +92,13 @@ router bgp 65004
  exit-address-family
 exit
 C
-for daemon in zebra bgpd; do
-    at h4 "/usr/lib/frr/$daemon" -d -f /dev/null -i "$files/$daemon.pid" -z "$files/zserv.api" --vty_socket "$files" -u root -g root -P 0 \
+daemons="zebra bgpd" options="-f /dev/null"
+if [ -x /usr/lib/frr/mgmtd ]; then daemons="mgmtd $daemons" options="-N switch"; fi
+for daemon in $daemons; do
+    at h4 "/usr/lib/frr/$daemon" -d $options -i "$files/$daemon.pid" -z "$files/zserv.api" --vty_socket "$files" -u root -g root -P 0 \
         --log "file:$files/$daemon.log" >"$work/out" 2>&1 || fail "$daemon does not start"
 done
-for daemon in zebra bgpd; do eventually 10 at h4 test -S "$files/$daemon.vty"; done
+for daemon in $daemons; do eventually 10 at h4 test -S "$files/$daemon.vty"; done
 leaf() { at h4 vtysh --vty_socket "$files" "$@"; }
 at h4 cp "$work/leaf.conf" "$files/leaf.conf" && leaf -f "$files/leaf.conf" >"$work/out" 2>&1 || fail "the switch is not configured"
 status() { "$selvage" bgp status -o wide --lab $lab "$@"; }

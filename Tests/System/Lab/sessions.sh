@@ -76,7 +76,7 @@ if [ "${DAEMON:-bird}" = frr ]; then
     # One that is well written, and can't be so.
     sed "s/$nonsense/router bgp 65009/" "$work/new.yaml" >"$work/other.yaml"
     quietly "$selvage" apply "$work/other.yaml" --wait --lab $lab || fail apply
-    told 'snippet is left out: .*BGP is already running' "a snippet that can't be is not told"
+    told 'snippet is left out: .*BGP \(is already running\|instance name and AS\)' "a snippet that can't be is not told"
     told '^100.64.2.5 *65200 *established' "a snippet that can't be takes the session along"
 fi
 sed -i "s/$nonsense/$more/" "$work/new.yaml"

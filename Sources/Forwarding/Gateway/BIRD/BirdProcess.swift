@@ -24,7 +24,8 @@ struct BirdProcess {
         do {
             let (status, words) = try ShortProgram.run(program, ["bird", "-p", "-c", file], output: output)
             if status == 0 { return nil }
-            return words.split(separator: "\n").first.map(String.init)
+            // Warnings come first, and the error ends the check.
+            return words.split(separator: "\n").last.map(String.init)
                 ?? "the daemon refuses it, and does not say why"
         } catch { return "\(error)" }
     }

@@ -172,6 +172,15 @@ struct EVPNLeaf {
         }
     }
 
+    /// Throws unless zebra routes the VNI of a routed network. Its BGP sessions come up in either case.
+    func requireLayer3() throws {
+        for network in networks where !network.addresses.isEmpty && !open.contains(network.interface) {
+            let zebra = FRRTerminal(path: daemons.processes.directory.terminal("zebra"))
+            if FRRAnswers.isLayer3(try zebra.say("show evpn vni \(network.identifier) json")) { continue }
+            throw GatewayError("FRRouting doesn't treat VNI \(network.identifier) as layer 3, so it carries no routes")
+        }
+    }
+
     /// Connects the leaf to ``bridge``.
     func attach() throws { try RouteNetlink().setMaster(cable, bridge: Self.bridge) }
 

@@ -150,7 +150,10 @@ struct EVPNRun {
         var failure: (any Error)?
         for (path, leaf) in leaves {
             let isReady = isHeard && up[EVPNConfiguration.leaf(leaf.number).description] != nil
-            do { try leaves[path]?.set(isReady: isReady) } catch { failure = failure ?? error }
+            do {
+                if isReady { try leaf.requireLayer3() }
+                try leaves[path]?.set(isReady: isReady)
+            } catch { failure = failure ?? error }
         }
         log?.trim()
         if let failure { throw failure }

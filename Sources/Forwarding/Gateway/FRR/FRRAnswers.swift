@@ -11,6 +11,9 @@ enum FRRAnswers {
         (try? JSONSerialization.jsonObject(with: Data(bytes))) as? Object
     }
 
+    /// From zebra's `show evpn vni N json`.
+    static func isLayer3(_ answer: [UInt8]) -> Bool { object(answer)?["type"] as? String == "L3" }
+
     // MARK: - Costs
 
     /// Costs by destination, and the version of the table, from `show bgp ipv4 unicast version 1 json`. Each destination is on a line of

@@ -47,7 +47,7 @@ struct FRRConfiguration: Equatable {
         ]
         guard let speaker = plan.speaker else { return }
         speaks = true
-        isWatching = plan.uplink.peers.contains { $0.liveness != nil && !$0.isFar }
+        isWatching = plan.uplink.peers.contains { $0.frrBFD != nil }
         foundation += Self.foundation(plan, speaker)
         for peer in plan.uplink.peers {
             policies.append(Self.policy(of: peer, speaker))
@@ -158,10 +158,10 @@ struct FRRConfiguration: Equatable {
         if peer.isFar, peer.system != speaker.system { session.append("ebgp-multihop 255") }
         if let password = peer.password { session.append("password \(password)") }
         session += ["timers \(max(1, peer.hold / 3)) \(peer.hold)", "timers connect 2", "advertisement-interval 0"]
-        if let liveness = peer.liveness, !peer.isFar {
+        if let bfd = peer.frrBFD {
             // Not `check-control-plane-failure`: with it, FRRouting 8.4 notices a dead peer only by the hold time. A restarting peer keeps
             // its routes without it, because its connection ends before BFD fails.
-            session.append("bfd \(liveness.count) \(liveness.interval) \(liveness.interval)")
+            session.append(bfd)
         }
         if !peer.restartsGracefully { session.append("graceful-restart-disable") }
         var router = FRRRouter(speaker.system)
@@ -183,4 +183,9 @@ extension PrefixMatch {
         if lengths.upperBound > prefix.length { text += " le \(lengths.upperBound)" }
         return text
     }
+}
+
+extension BGPPeer {
+    /// The neighbor's setting for BFD, if it has BFD.
+    var frrBFD: String? { isFar ? nil : liveness.map { "bfd \($0.count) \($0.interval) \($0.interval)" } }
 }

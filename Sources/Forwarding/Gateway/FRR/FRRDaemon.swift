@@ -19,6 +19,8 @@ struct FRRDaemon: RoutingDaemon {
     /// Version of bgpd's table up to which costs were read, by family. Empty after a start.
     private var versions: [AddressFamily: UInt32] = [:]
     private var nextGlance: UInt64 = 0
+    private var bfdPeers: [(peer: BGPPeer, workaround: BFDWorkaround)] = []
+    private var lastBFDSecond: UInt64 = 0
 
     init(files: String, shutdownRelay: GracefulShutdownRelay?) {
         processes = FRRProcesses(files: files, shutdownRelay: shutdownRelay)
@@ -42,6 +44,9 @@ struct FRRDaemon: RoutingDaemon {
         }
         let old = configured
         configured = wanted
+        bfdPeers = plan.uplink.peers.filter { $0.frrBFD != nil && FRRInstallation.hasManager }.map { peer in
+            bfdPeers.first { $0.peer == peer } ?? (peer, BFDWorkaround())
+        }
         guard isRunning, let old else { return trouble }
         guard let changes = wanted.changes(from: old) else {
             // Other lines depend on the changed ones: restart the daemon. The kernel keeps forwarding meanwhile.
@@ -114,6 +119,9 @@ struct FRRDaemon: RoutingDaemon {
         guard processes.runs("bgpd"), isUrgent || now >= nextGlance else { return [] }
         nextGlance = now + Self.glance
         let terminal = FRRTerminal(path: processes.directory.terminal("bgpd"))
+        DroppedErrors.attempt("a session without BFD may stay idle") {
+            try unblockSessions(terminal, second: now / 1_000_000_000)
+        }
         var changed: Set<Prefix> = []
         do {
             for family in [AddressFamily.ipv4, .ipv6] {
@@ -127,6 +135,22 @@ struct FRRDaemon: RoutingDaemon {
             }
         } catch { return nil }
         return changed
+    }
+
+    private mutating func unblockSessions(_ terminal: FRRTerminal, second: UInt64) throws {
+        guard !bfdPeers.isEmpty, exchange(&lastBFDSecond, with: second) != second else { return }
+        for (index, status) in FRRAnswers.peers(try terminal.say("show bgp neighbors json"), bfdPeers.map(\.peer))
+            .enumerated()
+        {
+            let peer = bfdPeers[index].peer
+            switch bfdPeers[index].workaround.step(state: status.state, bfd: status.liveness, now: second) {
+            case .suspend:
+                try terminal.configureBGP("no neighbor \(peer.address) bfd")
+                _ = try terminal.say("clear bgp \(peer.address)")
+            case .resume: try terminal.configureBGP("neighbor \(peer.address) \(peer.frrBFD ?? "")")
+            case nil: break
+            }
+        }
     }
 
     func cost(of prefix: Prefix) -> UInt32? { costs[prefix] }

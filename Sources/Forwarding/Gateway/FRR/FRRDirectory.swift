@@ -53,7 +53,11 @@ struct FRRDirectory: Sendable {
         }
     }
 
-    func remove() { Self.removeDirectory(path) }
+    func remove() {
+        for directory in [path]
+            + FRRInstallation.stateDirectories.map({ "\($0)/\(FRRInstallation.pathspace(of: path))" })
+        { Self.removeDirectory(directory) }
+    }
 
     /// Removes a directory and the files in it.
     static func removeDirectory(_ directory: String) {
@@ -79,16 +83,18 @@ struct FRRDirectory: Sendable {
 
     /// Command line of a daemon.
     func arguments(_ name: String) -> [String] {
+        // Daemons that mgmtd configures refuse a file.
+        let file = FRRInstallation.hasManager && name != "bgpd" ? [] : ["-f", "/dev/null"]
         var list =
             [
-                name, "-f", "/dev/null", "-i", "\(path)/\(name).pid", "-z", zebraSocket, "--vty_socket", path,
+                "-i", "\(path)/\(name).pid", "-z", zebraSocket, "--vty_socket", path,
                 "-P", "0",
                 "--log", "stdout", "--log-level", "warnings",
             ] + identity
         // Kernel routes stay when zebra ends (`-r`). Its successor removes them after ten seconds unless they are learned again (`-K`).
-        if name == "zebra" { list += ["-r", "-K", "10", "-s", "33554432"] }
-        if name == "bfdd" { list += ["--bfdctl", "\(path)/bfdd.sock"] }
-        return list
+        // Version 10 ignores that number as a separate argument.
+        if name == "zebra" { list += ["-r", "-K10", "-s", "33554432"] }
+        return [name] + file + list + FRRInstallation.options(of: name, in: path)
     }
 
     /// Socket on which zebra receives the other daemons' routes.

@@ -38,7 +38,7 @@ struct FRRProcesses {
     ) throws {
         try directory.make()
         do {
-            for name in names {
+            for name in (FRRInstallation.hasManager && names.contains("zebra") ? ["mgmtd"] : []) + names {
                 guard let program = FRRDirectory.program(name) else { throw GatewayError(FRRDirectory.missing) }
                 let pid = try Spawn(
                     program: program, arguments: directory.arguments(name) + (more[name] ?? []),
@@ -51,6 +51,7 @@ struct FRRProcesses {
                 let next = try ProcessWatch(running.map(\.pid), shutdownRelay: shutdownRelay)
                 unwatch()
                 watch = next
+                if name == "mgmtd" { try wait(for: directory.terminal(name)) }
                 if name == "zebra" { try wait(for: directory.zebraSocket) }
             }
             for (name, _) in running { try wait(for: directory.terminal(name)) }
@@ -123,14 +124,14 @@ struct FRRProcesses {
     func check(_ text: String) throws -> String? {
         let (status, words) = try shell(["-C"], text)
         if status == 0 { return nil }
-        return words.split(separator: "\n").first.map(String.init) ?? "FRRouting refuses it, and does not say why"
+        return Self.messages(in: words).first.map(String.init) ?? "FRRouting refuses it, and does not say why"
     }
 
     /// Applies configuration lines to the running daemons.
     private func apply(_ text: String) throws {
         let (status, words) = try shell(["--vty_socket", directory.path], text)
         if status == 0 { return }
-        let lines = words.split(separator: "\n")
+        let lines = Self.messages(in: words)
         // Prefer the daemon's own message to vtysh's message about the line.
         let reason = lines.first { !$0.hasPrefix("line ") } ?? lines.last ?? "it does not say why"
         throw GatewayError("the daemon refuses its configuration: \(reason)")
@@ -142,6 +143,13 @@ struct FRRProcesses {
         do { try apply(lines.fileText) } catch {
             stop(SIGKILL)
             throw error
+        }
+    }
+
+    /// Without the progress lines that vtysh prints from version 9 on.
+    private static func messages(in output: String) -> [Substring] {
+        output.split(separator: "\n").filter { line in
+            !["[", "Waiting for", "Graceful restart conf"].contains { line.hasPrefix($0) }
         }
     }
 

@@ -18,7 +18,9 @@ struct FRRTerminal {
     ///
     /// FRRouting that is ended by a signal sends no notification to peers with graceful restart. They would keep its routes for the restart
     /// time, and their packets would be lost.
-    func endSessions() throws { _ = try say(["enable", "configure terminal", "router bgp", "bgp shutdown"]) }
+    func endSessions() throws { try configureBGP("bgp shutdown") }
+
+    func configureBGP(_ line: String) throws { _ = try say(["enable", "configure terminal", "router bgp", line]) }
 
     /// Runs commands in order. Returns the output of the last one.
     private func say(_ commands: [String]) throws -> [UInt8] {
