@@ -14,6 +14,7 @@ package final class NameForwarder: Sendable {
     /// Used only on the event loop.
     private struct State {
         var cache = AnswerCache()
+        var silent = SilentServers()
         var hostResolvers = HostResolvers()
         /// Waiting machines, by tenant and question.
         var waiting: [Tag: [AnswerCache.Key: [NameQuestion]]] = [:]
@@ -67,31 +68,48 @@ package final class NameForwarder: Sendable {
             else { return turnAway(question) }
             state.value.count += 1
             state.value.waiting[tenant, default: [:]][key] = [question]
-            attempt(0, question, last: nil)
-        }
-    }
-
-    /// Queries the next server.
-    private func attempt(_ number: Int, _ question: NameQuestion, last: DNSReply?) {
-        guard number < question.resolvers.count * NameForwarder.rounds else { return finish(question, last) }
-        let server = question.resolvers[number % question.resolvers.count]
-        ServerQuery.ask(question.query, of: server, on: loop).whenSuccess { [self] reply in
-            // Try the other servers before accepting an error, or a truncated answer to a question by TCP.
-            let isWhole = reply?.isTruncated == false || !question.query.isOverTCP
-            if let reply, isWhole, [0, DNSQuery.Code.noName.rawValue].contains(UInt16(reply.code)) {
-                finish(question, reply)
-            } else {
-                attempt(number + 1, question, last: reply ?? last)
+            let (order, retries) = state.value.silent.plan(question.resolvers, for: tenant, now: now)
+            for server in retries { _ = query(server, question) }
+            if retries.isEmpty { return attempt(0, question, of: order, last: nil) }
+            // An earlier server may know names that later ones don't, so it gets a moment to show that it is back.
+            loop.scheduleTask(in: .milliseconds(50)) { [self, question] in
+                attempt(
+                    0, question, of: state.value.silent.plan(question.resolvers, for: tenant, now: now).order, last: nil
+                )
             }
         }
     }
 
-    private func finish(_ question: NameQuestion, _ reply: DNSReply?) {
+    private func query(_ server: IPAddress, _ question: NameQuestion) -> EventLoopFuture<DNSReply?> {
+        ServerQuery.ask(question.query, of: server, scope: state.value.hostResolvers.scope(of: server), on: loop).map {
+            [self] reply in
+            state.value.silent.record(
+                server, hasReplied: reply != nil, for: question.client.tenant,
+                now: monotonicNanoseconds() / 1_000_000_000)
+            return reply
+        }
+    }
+
+    /// Queries the next server.
+    private func attempt(_ number: Int, _ question: NameQuestion, of servers: [IPAddress], last: DNSReply?) {
+        guard number < servers.count * NameForwarder.rounds else { return finish(question, last) }
+        query(servers[number % servers.count], question).whenSuccess { [self] reply in
+            // Try the other servers before accepting an error, or a truncated answer to a question by TCP.
+            let isWhole = reply?.isTruncated == false || !question.query.isOverTCP
+            if let reply, isWhole, [0, DNSQuery.Code.noName.rawValue].contains(UInt16(reply.code)) {
+                finish(question, reply, isCacheable: reply.code == 0 || servers == question.resolvers)
+            } else {
+                attempt(number + 1, question, of: servers, last: reply ?? last)
+            }
+        }
+    }
+
+    private func finish(_ question: NameQuestion, _ reply: DNSReply?, isCacheable: Bool = true) {
         let tenant = question.client.tenant
         let waiting = state.value.waiting[tenant]?.removeValue(forKey: AnswerCache.Key(question)) ?? []
         if state.value.waiting[tenant]?.isEmpty == true { state.value.waiting[tenant] = nil }
         state.value.count -= 1
-        if let reply {
+        if let reply, isCacheable {
             state.value.cache.note(reply, to: question, now: monotonicNanoseconds() / 1_000_000_000)
         }
         for one in waiting {

@@ -12,20 +12,28 @@ enum ServerQuery {
     ///
     /// - Returns: the answer, which stays truncated if there is none by TCP; `nil` if the server doesn't answer.
     static func ask(
-        _ query: DNSQuery, of server: IPAddress, on loop: any EventLoop
+        _ query: DNSQuery, of address: IPAddress, scope: UInt32 = 0, on loop: any EventLoop
     ) -> EventLoopFuture<DNSReply?> {
-        send(query, byTCP: false, to: server, on: loop).flatMap { reply in
+        guard var server = try? SocketAddress(ipAddress: address.description, port: Int(DNSQuery.port)) else {
+            return loop.makeSucceededFuture(nil)
+        }
+        if case .v6(let plain) = server {
+            var scoped = plain.address
+            // sin6_scope_id is the last field. Swift attributes its name to one of NIO's private modules.
+            withUnsafeMutableBytes(of: &scoped) {
+                $0.storeBytes(of: scope, toByteOffset: $0.count - 4, as: UInt32.self)
+            }
+            server = SocketAddress(scoped)
+        }
+        return send(query, byTCP: false, to: server, on: loop).flatMap { [server] reply in
             guard let reply, reply.isTruncated else { return loop.makeSucceededFuture(reply) }
             return send(query, byTCP: true, to: server, on: loop).map { $0 ?? reply }
         }
     }
 
     private static func send(
-        _ query: DNSQuery, byTCP: Bool, to server: IPAddress, on loop: any EventLoop
+        _ query: DNSQuery, byTCP: Bool, to target: SocketAddress, on loop: any EventLoop
     ) -> EventLoopFuture<DNSReply?> {
-        guard let target = try? SocketAddress(ipAddress: server.description, port: Int(DNSQuery.port)) else {
-            return loop.makeSucceededFuture(nil)
-        }
         // Forging an answer takes a guess of source port and number (RFC 5452).
         var query = query
         query.id = UInt16.random(in: 0...UInt16.max)
