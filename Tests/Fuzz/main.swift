@@ -2,7 +2,6 @@
 import Fabric
 import FlowState
 import FlowTables
-// Any bytes into any parser. The first byte chooses which; libFuzzer finds the rest.
 import Glibc
 import Gossip
 import Manifest
@@ -17,6 +16,8 @@ import Wire
 @testable import Names
 @testable import Netlink
 @testable import Reachability
+
+// Any bytes into any parser. The first byte chooses which; libFuzzer finds the rest.
 
 @_silgen_name("LLVMFuzzerRunDriver")
 func runDriver(
@@ -93,6 +94,8 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
             _ = RouteNetlink.link(reader)
             _ = reader.reason
             _ = TrackedConnection(reader)
+            _ = RoutingRule(reader)?.description
+            _ = NFTraceEvent(reader)
             _ = Listener(reader, ipProtocol: IPProtocol.tcp)
         }
     case 6:
@@ -123,7 +126,6 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         }
         if let segment = TCPSegment(Array(bytes)) { _ = segment.reset }
         for service in [BridgeClient.Service.names, .metadata] { fuzzConnection(Array(bytes), service) }
-        _ = Firewall.all(in: RuleListing(text), families: [.ipv4, .ipv6])
         _ = HostResolvers.servers(in: text)
         if let message = DHCPv6Message(Array(bytes)) {
             guard DHCPv6Message(message.encoded()) != nil else { fatalError("what was read can't be read again") }

@@ -24,6 +24,8 @@ package struct HostFacts: Codable, Sendable {
     package var takenPorts: [TakenPort]?
     /// Interfaces with one of Selvage's names, and bound ones that have a master or addresses.
     package var interfaces: [InterfaceFacts] = []
+    /// Rules and settings of other programs that may get in the way. Those that do are alarms.
+    package var conflicts: [ConflictFacts]?
     package var paths: [PathFacts] = []
 
     package init(name: String, stage: Stage) {
@@ -117,5 +119,15 @@ package struct InterfaceFacts: Codable, Sendable {
     package init(name: String, kind: String) {
         self.name = name
         self.kind = kind
+    }
+}
+
+/// Another program's rule or setting, as the host describes it.
+package struct ConflictFacts: Codable, Sendable {
+    package var cause: String
+    package var remedy: String
+
+    package init(_ cause: String, remedy: String) {
+        (self.cause, self.remedy) = (cause, remedy)
     }
 }

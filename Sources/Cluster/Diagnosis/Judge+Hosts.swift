@@ -9,6 +9,13 @@ extension Judge {
                 + (host.takenPorts ?? []).compactMap { Self.finding(of: $0, on: host) }
                 + host.interfaces.compactMap { Self.finding(of: $0, on: host.name) }
             for finding in found { add(finding) }
+            for conflict in host.conflicts ?? [] {
+                add(
+                    Finding(
+                        .warning, .programs, on: host.name,
+                        "firewall of \(host.name)", conflict.cause,
+                        remedy: "on \(host.name): \(conflict.remedy)"))
+            }
         }
         let plain = hosts.filter { $0.kernel?.hasOpenVSwitch == false }.map(\.name)
         if let first = plain.first {

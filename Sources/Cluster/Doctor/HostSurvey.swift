@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Diagnosis
 import Glibc
+import HostStack
 import Linux
 import Netlink
 import Store
@@ -74,6 +75,9 @@ package struct HostSurvey: Sendable {
         var program = stat()
         if stat("/proc/self/exe", &program) == 0 { facts.programSeconds = Int64(program.st_mtim.tv_sec) }
         facts.kernel = kernel ?? Self.tryKernel()
+        facts.conflicts = SavedRuleset.check().map {
+            [ConflictFacts($0.conflict.cause, remedy: $0.conflict.remedy)]
+        }
         // Without these lists, the facts that follow stay unmeasured.
         guard let route = try? RouteNetlink(), let links = try? route.links(), let own = try? route.addresses(of: links)
         else { return facts }

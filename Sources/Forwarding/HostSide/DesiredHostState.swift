@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import HostStack
 import Machines
 import Topology
 import Wire
@@ -15,6 +16,8 @@ package struct DesiredHostState: Sendable, Equatable {
         var router: DevicePath
         var families: Set<AddressFamily>
         var reach: [Reach]
+        /// Some of the router's own addresses, as sources for probes.
+        var addresses: [IPAddress]
         /// Destinations that the router may send elsewhere than to the host.
         var routed: [Prefix]
         /// The same, or everything if they are too many for packet rules.
@@ -59,7 +62,9 @@ package struct DesiredHostState: Sendable, Equatable {
     var tunnelAddresses: Set<IPAddress> = []
 
     /// Beginnings of the names of all pairs' bound ends.
-    package static let prefixes = [HostLeg.prefix, HostInterface.outsidePrefix, HostInterface.sharingPrefix]
+    package static let prefixes = [
+        HostLeg.prefix, HostInterface.outsidePrefix, HostInterface.sharingPrefix, HostProbe.link,
+    ]
 
     package var isEmpty: Bool { attachments.isEmpty && egresses.isEmpty && nics.isEmpty && unreachable.isEmpty }
     /// The ports whose leases ``HostEnvironment`` needs.
@@ -92,11 +97,14 @@ package struct DesiredHostState: Sendable, Equatable {
     }
 
     private mutating func add(_ router: Router, _ topology: Topology, _ host: String) {
-        let networks = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses).map(\.network)
+        let own = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses)
+        let networks = own.map(\.network)
+        let sources = own.map(\.address).filter { address in !EgressPolicy.hostOnly.contains { $0.contains(address) } }
         let known =
             networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
         let egress = Egress(
             router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
+            addresses: Transit.families.flatMap { family in sources.filter { $0.family == family }.prefix(2) },
             routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
         egresses.append(egress)
         let pools = topology.publishedAddresses(of: router)

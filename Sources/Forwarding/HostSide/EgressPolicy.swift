@@ -8,7 +8,7 @@ package struct EgressPolicy: Sendable, Equatable {
     package enum Verdict: Sendable, Equatable {
         /// An operator allowed it, by whatever link it leaves.
         case allowed
-        /// It may leave by the link of a default route, or go to a published port.
+        /// It may leave by one of the host's exits, or go to a published port.
         case passes
         case refused(String)
     }
@@ -27,6 +27,10 @@ package struct EgressPolicy: Sendable, Equatable {
     /// Addresses that mean something else on each host.
     static let hostOnly =
         networks("127.0.0.0/8", "169.254.0.0/16", "::1/128", "fe80::/10") + Transit.families.map(Transit.network)
+    /// Addresses that the Internet doesn't route.
+    static let privateNetworks = networks(
+        "10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15", "240.0.0.0/4", "fc00::/7",
+        "fec0::/10")
     /// Metadata services outside the link-local networks: of AWS, Google, Alibaba and Azure.
     private static let providers = networks(
         "fd00:ec2::/64", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")

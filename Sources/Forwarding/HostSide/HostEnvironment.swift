@@ -15,6 +15,8 @@ package struct HostEnvironment: Sendable, Equatable {
     package var leases: [PortPath: [IPAddress]] = [:]
     /// `nil` until they have been asked.
     package var otherHosts: [Exposure]?
+    /// The address at which other nodes reach this one. Behind NAT, no interface has it.
+    package var peerAddress: IPAddress?
 
     package init(_ state: HostState) { self.state = state }
 }

@@ -12,37 +12,55 @@ import Wire
 /// | `early` | before reassembly and tracking: gives a packet of an egress link its zone, and its mark for others' checks of sources |
 /// | `admit` | ``EgressPolicy``, before any translation |
 /// | `inward`, `own_inward` | translate published ports, for other computers and for the host |
+/// | `remark` | undoes others' copies of the connection mark, which would mislead reverse path filters |
 /// | `late`, `own` | leave the mark only on packets for an egress link, which are routed by it |
 /// | `input`, `forward` | keep workloads from the host and from the networks behind it |
 /// | `outward`, `own_outward` | translate sources |
-/// | `last` | clears the mark, or a tunnel's packet would be routed by it too |
+/// | `last` | drops probes, and clears the mark, or a tunnel's packet would be routed by it too |
+///
+/// Rules name interfaces instead of numbering them, so that a saved copy loads when these don't exist.
 extension HostPlan {
     private static let fromEgress = "iifname \"\(EgressID.prefix)*\""
     private static let toEgress = "oifname \"\(EgressID.prefix)*\""
-    private static let wayMarks = "\(EgressID.marks.lowerBound)-\(EgressID.marks.upperBound)"
-    private static let isPublished = "ct mark \(EgressID.attachedMark)-\(EgressID.marks.upperBound)"
+    private static let hasEgressMark =
+        "meta mark & \(0xff00_0000 ^ HostMark.hairpin) == \(HostMark.base) meta mark & 255 != 0"
+    private static let connectionMark = "ct mark & \(HostMark.connectionMask)"
+    private static let isPublished = "ct mark & \(HostMark.connectionMask & ~0xff) == \(HostMark.base)"
     private static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
-    private static let allowedMark = EgressID.marks.upperBound + 1
     private static let refusal = "reject with icmpx admin-prohibited"
     /// Source ports for workloads' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
     /// those in between: a workload with such a port would speak for that server, and get its packets.
     private static let sourcePorts = [10_000...29_999, 61_000...65_535]
 
-    /// Translations come just ahead of those of Docker and podman, whose networks a tenant's may overlap.
+    /// Translations come just ahead of those of Docker and podman, whose networks a tenant's may overlap. The filters come
+    /// before the mangle table, where others change marks.
     private static let hooks = [
         "early": "filter hook prerouting priority -450", "admit": "filter hook prerouting priority -160",
         "inward": "nat hook prerouting priority -101", "own_inward": "nat hook output priority -101",
         "late": "filter hook prerouting priority 200", "own": "route hook output priority -140",
-        "input": "filter hook input priority 0", "forward": "filter hook forward priority 0",
+        "input": "filter hook input priority -160", "forward": "filter hook forward priority -160",
+        "remark": "filter hook prerouting priority -90",
         "outward": "nat hook postrouting priority 99", "own_outward": "nat hook input priority 99",
         "last": "filter hook postrouting priority 200",
     ]
 
+    private static func setMark(_ mark: UInt32) -> String { "meta mark set meta mark & \(~HostMark.mask) | \(mark)" }
+
+    private static func setConnectionMark(_ mark: UInt32) -> String {
+        "ct mark set ct mark & \(~HostMark.connectionMask) | \(mark)"
+    }
+
+    /// nft can't combine a value from a map with the bits of others, so each link has a chain that sets its mark.
+    private func jumpByEgress(to chain: String, _ key: (EgressID) -> String) -> String {
+        "vmap " + set(egresses.map { "\(key($0.number)) : jump \(chain)\($0.number.value)" })
+    }
+
     mutating func addPacketRules() {
         // A mark without its route must not send packets for a workload to the host's network, nor the host's errors for it.
         for chain in ["forward", "last"] {
-            append(chain, "meta mark \(Self.wayMarks) oifname != \"\(EgressID.prefix)*\" drop")
+            append(chain, "\(Self.hasEgressMark) oifname != \"\(EgressID.prefix)*\" drop")
         }
+        addProbeRules()
         for attachment in attachments { addRules(from: attachment) }
         for attachment in attachments {
             let to = "oifname \"\(attachment.leg.interface)\""
@@ -56,6 +74,7 @@ extension HostPlan {
             addSourceTranslation()
         }
         addForwards()
+        addSourceRouting()
     }
 
     /// Workloads reach the attachment's own addresses, and nothing else of the host or behind it. Above all they can't send tunnel
@@ -76,7 +95,8 @@ extension HostPlan {
         }
         append("input", "\(from) drop")
         append(
-            "forward", "\(from) ct status dnat ct direction reply ct mark != \(Self.wayMarks) accept", "\(from) drop")
+            "forward", "\(from) ct status dnat ct direction reply \(Self.connectionMark) == \(HostMark.base) accept",
+            "\(from) ct status dnat ct direction reply ct mark & 0xff000000 != \(HostMark.base) accept", "\(from) drop")
     }
 
     /// `route_localnet` is on, for ports that are published on 127.0.0.1.
@@ -85,31 +105,49 @@ extension HostPlan {
     }
 
     private mutating func addSteering() {
-        let numbers = egresses.map(\.number)
-        dropLoopback(Self.fromEgress)
+        let (from, markByLink) = (Self.fromEgress, "iifname " + jumpByEgress(to: "mark") { "\"\($0.interface)\"" })
+        for (_, id) in egresses { append("mark\(id.value)", Self.setMark(id.mark)) }
+        dropLoopback(from)
         append(
             "early",
-            "\(Self.fromEgress) ct original zone set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.zone)" }))",
-            "\(Self.fromEgress) meta mark set iifname map \(set(numbers.map { "\"\($0.interface)\" : \($0.mark)" }))")
-        append("late", "\(Self.fromEgress) meta mark set 0")
+            "\(from) ct original zone set iifname map \(set(egresses.map { "\"\($0.number.interface)\" : \($0.number.zone)" }))",
+            "\(from) \(markByLink)")
+        append(
+            "remark", "\(Self.hasEgressMark) \(Self.setMark(0))",
+            "\(from) meta mark & \(HostMark.mask & ~HostMark.base) == 0 \(markByLink)")
+        append("late", "\(Self.hasEgressMark) \(Self.setMark(0))")
         for chain in ["late", "own"] {
             append(
-                chain,
-                "ct direction reply meta mark set ct original zone map \(set(numbers.map { "\($0.zone) : \($0.mark)" }))",
-                "ct direction original ct mark \(Self.wayMarks) meta mark set ct mark")
+                chain, "ct direction reply ct original zone " + jumpByEgress(to: "mark") { "\($0.zone)" },
+                "ct direction original \(Self.connectionMark) " + jumpByEgress(to: "mark") { "\($0.mark)" })
         }
+        append("late", "\(from) \(Self.hasEgressMark) meta mark set meta mark | \(HostMark.hairpin)")
         append("last", "\(Self.toEgress) meta mark set 0")
     }
 
+    /// Replies of a published port are routed before they get the host's address back, so a mark stands for that address.
+    private mutating func addSourceRouting() {
+        for (address, mark) in sourceMarks {
+            append(
+                "late",
+                "ct direction reply \(Self.isPublished) ct original zone 0 ct original \(address.family.keyword) daddr \(address) \(Self.setMark(mark))"
+            )
+        }
+        if !sourceMarks.isEmpty {
+            append("last", "meta mark & 0xff000000 == \(HostMark.sourceRouted) \(Self.setMark(0))")
+        }
+    }
+
     private mutating func addAdmission() {
-        append("admit", "\(Self.fromEgress) goto from_way")
+        append("admit", "\(Self.fromEgress) goto from_egress")
+        for (_, id) in egresses { append("reply\(id.value)", "\(Self.connectionMark) == \(id.mark) accept") }
         append(
-            "from_way", "ct direction original ct state established,related accept",
+            "from_egress", "ct direction original ct state established,related accept",
             // Replies have no zone, so a workload could make up one for another tenant's connection, or for the host's.
-            "ct direction reply iifname . ct mark \(set(egresses.map { "\"\($0.number.interface)\" . \($0.number.mark)" })) accept",
+            "ct direction reply iifname " + jumpByEgress(to: "reply") { "\"\($0.interface)\"" },
             "ct state != new drop", "fib saddr type local drop",
             "meta l4proto != \(set(EgressPolicy.protocols)) \(Self.refusal)",
-            "goto exit_policy")
+            "goto \(HostProbe.policyChain)")
         for entry in policy.entries {
             let egress = egresses.first { $0.egress.router == entry.router }
             if entry.router != nil, egress == nil { continue }
@@ -117,30 +155,39 @@ extension HostPlan {
             if let number = entry.ipProtocol { words.append("meta l4proto \(number)") }
             if !entry.ports.isEmpty { words.append("th dport \(set(entry.ports))") }
             switch entry.verdict {
-            case .allowed: words.append("ct mark set \(Self.allowedMark) accept")
+            case .allowed: words.append("\(Self.setConnectionMark(HostMark.allowed)) accept")
             case .passes: words.append("accept")
             case .refused: words.append(Self.refusal)
             }
             let rule = words.joined(separator: " ")
-            if entry.networks.isEmpty { append("exit_policy", rule) }
+            if entry.networks.isEmpty { append(HostProbe.policyChain, rule) }
             for family in Transit.families {
                 let networks = entry.networks.filter { $0.family == family }
-                if !networks.isEmpty { append("exit_policy", "\(family.keyword) daddr \(set(networks)) \(rule)") }
+                if !networks.isEmpty {
+                    append(HostProbe.policyChain, "\(family.keyword) daddr \(set(networks)) \(rule)")
+                }
             }
         }
-        append("exit_policy", "fib daddr type { local, broadcast, multicast, anycast } drop")
+        append(HostProbe.policyChain, "fib daddr type { local, broadcast, multicast, anycast } drop")
     }
 
     private mutating func addEgressFilters() {
         let from = Self.fromEgress
-        let exits = state.links.filter { link in state.exits.values.contains { $0.contains(link.name) } }.map(\.index)
-        append("input", "meta mark \(Self.wayMarks) drop")
-        append("forward", "\(Self.toEgress) meta mark \(Self.wayMarks) accept", "\(Self.toEgress) drop")
+        append("input", "\(Self.hasEgressMark) drop")
+        append("forward", "\(Self.toEgress) \(Self.hasEgressMark) accept", "\(Self.toEgress) drop")
         // The policy hasn't seen a destination that another program has translated, as kube-proxy does.
-        if !exits.isEmpty { append("forward", "\(from) ct status & dnat == 0 oif \(set(exits)) accept") }
+        for name in Set(state.exits.values.joined()).sorted() {
+            guard let link = state.link(name) else { continue }
+            for family in Transit.families where state.exits[family]?.contains(name) == true {
+                let closed = closedNetworks(behind: name, family).filter { $0.family == family }.outermost
+                let match = closed.isEmpty ? "meta nfproto \(family)" : "\(family.keyword) daddr != \(set(closed))"
+                append("forward", "\(from) ct status & dnat == 0 \(link.match("oif")) \(match) accept")
+            }
+        }
         for chain in ["input", "forward"] {
             append(
-                chain, "\(from) ct direction reply accept", "\(from) ct mark \(Self.allowedMark) accept",
+                chain, "\(from) ct direction reply accept",
+                "\(from) \(Self.connectionMark) == \(HostMark.allowed) accept",
                 "\(from) \(Self.refusal)")
         }
         // Replies to such a port would take tunnel packets away from the host.
@@ -151,9 +198,7 @@ extension HostPlan {
         for (egress, number) in egresses {
             for family in Transit.families where !egress.inside.contains(.all(family)) {
                 let targets = (localTargets[number.mark] ?? []).filter { $0.family == family }.sorted()
-                let networks = Set(egress.inside + EgressPolicy.hostOnly).filter { $0.family == family }
-                let inside = networks.filter { own in !networks.contains { $0.length < own.length && $0.overlaps(own) }
-                }.sorted()
+                let inside = (egress.inside + EgressPolicy.hostOnly).filter { $0.family == family }.outermost
                 if targets.isEmpty { continue }
                 // The client keeps its address. Translating it to itself keeps later chains from masquerading it.
                 let ip = family.keyword
@@ -203,8 +248,8 @@ extension HostPlan {
             var words = [forward.address.map { "\(family.keyword) daddr \($0)" } ?? "meta nfproto \(family)"]
             words.append("meta l4proto \(forward.ipProtocol) th dport \(ports)")
             if !forward.except.isEmpty { words.append("th dport != \(set(forward.except))") }
-            words.append("ct mark set \(forward.mark)")
-            if forward.mark != EgressID.attachedMark { words.append("meta mark set \(forward.mark)") }
+            words.append(Self.setConnectionMark(forward.mark))
+            if forward.mark != HostMark.base { words.append(Self.setMark(forward.mark)) }
             words.append("dnat \(family.keyword) to " + (family == .ipv4 ? "\(forward.target)" : "[\(forward.target)]"))
             if ports.first == ports.last {
                 words.append(": \(forward.targetPort)")
@@ -217,23 +262,7 @@ extension HostPlan {
         }
     }
 
-    /// A host that forwards only for the node's sake doesn't become a router for its neighbors.
-    mutating func keepCardsApart() {
-        let exits = Set(state.exits.values.joined())
-        let nics = state.links.filter { $0.isNIC || exits.contains($0.name) }
-        for family in Transit.families where !state.routes.contains(family) {
-            guard network.forwarding.contains(family) || state.forwards.contains(family) else { continue }
-            for nic in nics {
-                // A bridge's own frames may pass this chain too (br_netfilter).
-                let others = nics.filter { $0 != nic || nic.kind != "bridge" }.map(\.index)
-                if !others.isEmpty {
-                    append("forward", "meta nfproto \(family) iif \(nic.index) oif \(set(others)) drop")
-                }
-            }
-        }
-    }
-
-    private mutating func append(_ chain: String, _ rules: String...) {
+    mutating func append(_ chain: String, _ rules: String...) {
         network.rules.packets.chains[chain, default: RuleSet.Chain(Self.hooks[chain], [])].rules += rules
     }
 
@@ -244,5 +273,22 @@ extension HostPlan {
 }
 
 extension AddressFamily {
-    fileprivate var keyword: String { self == .ipv4 ? "ip" : "ip6" }
+    var keyword: String { self == .ipv4 ? "ip" : "ip6" }
+}
+
+extension RouteNetlink.Link {
+    /// Matches the link by name, or by index if nft can't quote the name.
+    ///
+    /// - Parameter key: `iif` or `oif`.
+    func match(_ key: String, _ relation: String = "==") -> String {
+        name.allSatisfy { $0.isASCII && !"\"\\*".contains($0) }
+            ? "\(key)name \(relation) \"\(name)\"" : "\(key) \(relation) \(index)"
+    }
+}
+
+extension [Prefix] {
+    /// In order, and without those that others contain: nft refuses overlaps in a set.
+    fileprivate var outermost: [Prefix] {
+        Set(self).filter { own in !contains { $0.length < own.length && $0.overlaps(own) } }.sorted()
+    }
 }

@@ -25,8 +25,13 @@ extension HostPlan {
         guard let nic = state.links.first(where: { links.contains($0.index) })?.name else {
             return ("the host has no route to \(destination)", true)
         }
-        guard verdict == .allowed || state.exits.values.contains(where: { $0.contains(nic) }) else {
+        guard verdict == .allowed || state.exits[destination.family]?.contains(nic) == true else {
             return ("refused by the host: behind \(nic), which has no default route", true)
+        }
+        if verdict != .allowed,
+            closedNetworks(behind: nic, destination.family).contains(where: { $0.contains(destination) })
+        {
+            return ("refused by the host: a private network behind \(nic)", true)
         }
         return ("leaves by \(nic), with the host's address there", false)
     }

@@ -21,6 +21,7 @@ package struct HostPlan: Sendable {
     package let desired: DesiredHostState
     package let environment: HostEnvironment
     package internal(set) var network = HostNetwork()
+    package internal(set) var probes: [HostProbe] = []
     package private(set) var policy = EgressPolicy()
     package private(set) var exposure = Exposure.blank
     package internal(set) var issues: [Issue] = []
@@ -55,13 +56,17 @@ package struct HostPlan: Sendable {
         issues += crowding.map {
             Issue(
                 subject: HostInterface.name(outsideOf: $0),
-                cause: "machines behind \($0) have too many connections, and get no new ones",
+                cause: "workloads behind \($0) have too many connections, and get no new ones",
                 remedy: "find the machine by conntrack -L, or raise net.netfilter.nf_conntrack_max")
         }
         exposure = Exposure(state, forwards: network.forwards)
-        policy = EgressPolicy(desired, hosts: environment.otherHosts.map { [exposure] + $0 }, crowding: crowding)
+        var own = exposure
+        if let address = environment.peerAddress { own.addresses.insert(address) }
+        policy = EgressPolicy(desired, hosts: environment.otherHosts.map { [own] + $0 }, crowding: crowding)
         if !attachments.isEmpty || !egresses.isEmpty { addPacketRules() }
-        keepCardsApart()
+        addIsolation()
+        addRoutingRules()
+        addProbes()
     }
 
     private mutating func add(_ attachment: DesiredHostState.Attachment) {
@@ -100,7 +105,7 @@ package struct HostPlan: Sendable {
             guard let number = kept ?? free.popFirst() else { continue }
             let families = egress.families.filter { $0 == .ipv4 || state.hasIPv6 }
             var pair = HostNetwork.Pair(bound: egress.bound, name: number.interface, mtu: desired.outsideMTU)
-            pair.mac = Transit.mac
+            (pair.mac, pair.gatewayMAC) = (state.hasOwnedTables ? Transit.hostMAC : Transit.mac, Transit.mac)
             // No route leads back to a workload. The loose check of sources passes only on a link with an address.
             pair.addresses = desired.transit.filter { $0.family == .ipv4 }.map { InterfaceAddress($0, length: 32) }
             pair.sysctls = [
@@ -110,13 +115,16 @@ package struct HostPlan: Sendable {
             pair.gateways = [Transit.router(.ipv4)] + (families.contains(.ipv6) ? [Self.linkLocalGateway] : [])
             network.pairs.append(pair)
             network.forwarding.formUnion(families)
-            network.rules.frames.chains["way\(number.value)"] = RuleSet.Chain(
-                "filter hook ingress device \"\(pair.name)\" priority 0", ["meta pkttype set host"])
-            descriptions[pair.bound] = "the way out of \(egress.router)"
+            if !state.hasOwnedTables {
+                // Without the `FlushGuard`, the link has another MAC than routers send to, so a flush closes it.
+                network.rules.frames.chains["way\(number.value)"] = RuleSet.Chain(
+                    "filter hook ingress device \"\(pair.name)\" priority 0", ["meta pkttype set host"])
+            }
+            descriptions[pair.bound] = "the egress link of \(egress.router)"
             egresses.append((egress, number))
             guard !egress.families.isEmpty, families.allSatisfy({ state.exits[$0] == nil }) else { continue }
             let cause =
-                "machines behind \(egress.router) have no way out, because the host has no default route for them"
+                "workloads behind \(egress.router) have no egress, because the host has no default route for them"
             issues.append(Issue(subject: egress.bound, cause: cause, remedy: "give the host one"))
         }
     }
@@ -125,7 +133,7 @@ package struct HostPlan: Sendable {
         _ published: DesiredHostState.PublishedTarget, _ taken: inout [(ports: PublishedPort, owner: String)]
     ) {
         guard let pair = network.pairs.first(where: { $0.bound == published.pair }) else { return }
-        let mark = EgressID(interface: pair.name)?.mark ?? EgressID.attachedMark
+        let mark = EgressID(interface: pair.name)?.mark ?? HostMark.base
         let own = Set(state.addresses.values.joined().map(\.address))
         // A tenant chooses its workloads' addresses. With one of the host's, the port would lead to the host's own services.
         let usable = (published.targets + (published.workload.flatMap { environment.leases[$0] } ?? [])).filter {
@@ -173,6 +181,7 @@ package struct HostPlan: Sendable {
                     ipProtocol: item.transport.number,
                     address: item.address?.isUnspecified == true ? nil : item.address,
                     ports: item.port...item.ports.last, target: target, targetPort: item.target, mark: mark)
+                forward.link = pair.name
                 forward.except = Set(servers.map(\.port)).sorted()
                 network.forwards.append(forward)
                 if item.address?.isLoopback != true { network.forwarding.insert(target.family) }

@@ -19,7 +19,10 @@ struct Selvage: AsyncParsableCommand {
               selvage lab down
             """,
         version: Founding.version,
-        subcommands: [FarewellCommand.self, DismantleCommand.self, KeeperCommand.self, SocketHolderCommand.self],
+        subcommands: [
+            FarewellCommand.self, DismantleCommand.self, KeeperCommand.self, SocketHolderCommand.self,
+            FlushGuardCommand.self,
+        ],
         groupedSubcommands: [
             CommandGroup(name: "Topology", subcommands: Commands.topology),
             CommandGroup(name: "Diagnosis", subcommands: Commands.why),

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Netlink
 import Wire
 
 /// The links, addresses, routes, sysctls and rules that the node wants in its host's own network. ``HostReconciler`` alone
@@ -17,6 +18,7 @@ package struct HostNetwork: Sendable, Equatable {
         package var sysctls: [String: String] = [:]
         /// The next hops of packets with the mark of the pair's ``EgressID``. Such a link has no ARP.
         package var gateways: [IPAddress] = []
+        package var gatewayMAC = MACAddress.zero
         /// Index of the NIC that receives the frames which this end sends with ``HostNetwork/sharingMark``.
         package var nic: Int32?
 
@@ -29,6 +31,9 @@ package struct HostNetwork: Sendable, Equatable {
 
     package var pairs: [Pair] = []
     package var rules = RuleSet()
+    package var routingRules: [RoutingRule] = []
+    /// Whether the host needs the ``FlushGuard``.
+    package var isGuarded = false
     /// The translations that ``rules`` have. Tracked connections that contradict them end.
     package var forwards: [PortForward] = []
     /// The families that the host has to forward.
@@ -40,31 +45,4 @@ package struct HostNetwork: Sendable, Equatable {
     package static let sharingMark: UInt32 = 0x5e00_0400
 
     package init() {}
-}
-
-/// The number of a router's egress link on one host. The name of its interface keeps it across restarts.
-///
-/// Tenants may have equal addresses, so no route leads to a workload. A connection that comes by an egress link has the way's zone, one
-/// that goes there has its mark, and packets are routed by these. Marks avoid the bits of Kubernetes, podman and Tailscale.
-package struct EgressID: Sendable, Hashable {
-    package let value: UInt8
-
-    package static let prefix = "sel-way"
-    package static let all = (1...255).map { EgressID(value: $0) }
-    /// The mark of connections to published ports that go by an attachment.
-    package static let attachedMark: UInt32 = 0x5e00_0000
-    package static let marks = attachedMark + 1...attachedMark + 255
-    package static let zones: ClosedRange<UInt16> = 0x5e01...0x5eff
-
-    package var interface: String { "\(Self.prefix)\(value)" }
-    package var mark: UInt32 { Self.attachedMark + UInt32(value) }
-    package var zone: UInt16 { Self.zones.lowerBound - 1 + UInt16(value) }
-}
-
-extension EgressID {
-    package init?(interface: String) {
-        guard interface.hasPrefix(Self.prefix), let value = UInt8(interface.dropFirst(Self.prefix.count)), value > 0
-        else { return nil }
-        self.value = value
-    }
 }

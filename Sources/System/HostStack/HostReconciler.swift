@@ -15,12 +15,15 @@ package struct HostReconciler: Sendable {
         package var failure: String?
         /// Damage that was repaired.
         package var reports: [HostReport] = []
-        package var firewalls: [Firewall] = []
     }
 
     /// Beginnings of the names of all pairs' bound ends.
     private let prefixes: [String]
-    private let tool: HostTool
+    private var rules: RuleInstaller
+    private var flushGuard = FlushGuard()
+    private var docker = DockerForwarding()
+    /// The node's routing rules as the last survey found them, and as the last round left them.
+    private var routingRules: (found: [RoutingRule], written: [RoutingRule]) = ([], [])
     private var settings: HostSettings
     /// The network whose rules are in force; `nil` at the start, and while they are damaged.
     private var installed: HostNetwork?
@@ -33,22 +36,21 @@ package struct HostReconciler: Sendable {
     private static let pairsPerRound = 8
     /// The translations that the host's tracked connections agree with; `nil`: unknown.
     private var tracked: [PortForward]?
-    private var firewalls: [Firewall] = []
-    /// Whether rules were found missing, and aren't back yet.
-    private var isDamaged = false
-    private var ruleChanges: RuleMonitor?
     private var routeChanges: DefaultRouteMonitor?
     private var defaults: [RouteNetlink.Egress]?
 
     /// - Parameter file: a place for notes that ends with a boot.
     package init(prefixes: [String], file: String, tool: HostTool = HostTool()) {
         self.prefixes = prefixes
-        self.tool = tool
+        rules = RuleInstaller(tool: tool)
         settings = HostSettings(file: file)
     }
 
     /// Whether the host is known to have nothing of the node's.
-    package var isIdle: Bool { installed == HostNetwork() && settings.areUntouched }
+    package mutating func isIdle() -> Bool { installed == HostNetwork() && settings.areUntouched && rules.verify() }
+
+    /// Changes whenever any program changes nftables.
+    package var firewallGeneration: Int { rules.generation }
 
     /// - Parameter isBound: whether an interface is bound to a port. Those of workloads are left out, so that a container's start needs no new plan.
     package mutating func survey(isBound: (String) -> Bool = { _ in false }) throws -> HostState {
@@ -62,112 +64,90 @@ package struct HostReconciler: Sendable {
         let isLinkDown = !Set(up.map(\.index)).isSuperset(of: (defaults ?? []).flatMap(\.links))
         if routeChanges?.hasChanged() == true || isLinkDown { defaults = nil }
         defaults = try defaults ?? route.defaultRoutes()
-        for exit in defaults ?? [] {
-            state.exits[exit.family, default: []].formUnion(up.filter { exit.links.contains($0.index) }.map(\.name))
-        }
-        state.forwards = Set([.ipv4, .ipv6].filter(settings.forwards))
-        state.routes = state.forwards.filter(settings.isRouter)
+        let all = try route.rules()
+        (routingRules.found, state.routingRules) = (all.filter(\.isOwn), all.filter { !$0.isOwn })
+        state.findExits(route, defaults: defaults ?? [])
+        for family in [AddressFamily.ipv4, .ipv6] { state.forwarding[family] = settings.owner(family) }
+        state.nonForwardingExits = settings.nonForwardingExits(state)
+        state.forwardingLinks = settings.forwardingLinks(state)
         let release = (sysctlValue("kernel/osrelease") ?? "").split { !$0.isNumber }.compactMap { Int($0) }
         state.hasEgressHook = !release.lexicographicallyPrecedes([5, 16])
+        state.hasOwnedTables = !release.lexicographicallyPrecedes([5, 12])
         state.checksSources = sysctlValue("net/ipv4/conf/all/rp_filter") != "0"
         state.hasIPv6 = kernelHasIPv6
         return state
     }
 
     /// Changes what differs. Failures are tried again with the next call.
-    ///
-    /// - Parameter inspects: whether to look for changes of rules by other programs, which takes a run of `nft`.
     @available(*, noasync)
-    package mutating func apply(_ network: HostNetwork, to state: HostState, inspects: Bool = true) throws -> Outcome {
+    package mutating func apply(_ network: HostNetwork, to state: HostState) throws -> Outcome {
         var outcome = Outcome()
         let route = try RouteNetlink()
-        let hadPairs = try removePairs(except: network.pairs, state, route)
-        // A host that never needed rules needn't have nft.
-        if installed == nil, !hadPairs, state.forwards == state.routes, network == HostNetwork() { installed = network }
+        let forwarded = installed?.forwarding ?? []
+        if !rules.verify() { (installed, tracked) = (nil, nil) }
+        let hasRemoved = try removePairs(except: network.pairs, state, route)
         let new = network.pairs.filter { state.peer(of: $0.bound)?.name != $0.name }
         do {
             for pair in new { try route.addBoundVeth(pair.bound, peer: pair.name, mtu: pair.mtu, mac: pair.mac) }
-            if inspects { inspect(&outcome) }
-            try install(network, hasNewLinks: !new.isEmpty)
+            if let tables = rules.tables { try flushGuard.update(isNeeded: network.isGuarded, tables) }
+            settings.release(network, state)
+            let hasOtherNICs = installed.map { $0.pairs.map(\.nic) != network.pairs.map(\.nic) } ?? false
+            if let report = try rules.install(network.rules, hasOtherLinks: hasRemoved || !new.isEmpty || hasOtherNICs)
+            {
+                outcome.reports.append(report)
+            }
+            installed = network
+            if let report = try writeRoutingRules(network.routingRules, route) { outcome.reports.append(report) }
             try settings.apply(network, state, route)
+            if forwarded.contains(where: { state.forwarding[$0] == nil && settings.owner($0) != nil }) {
+                outcome.reports.append(
+                    HostReport(
+                        .forwarding, "another program turned IP forwarding off: it is on again, for workloads only"))
+            }
         } catch { outcome.failure = "\(error)" }
         let current = new.isEmpty ? state : try survey()
         forgetConnections(ofNew: new, current)
         writePairs(network.pairs, current, route, &outcome)
-        outcome.firewalls = network.hasEgress ? firewalls : []
+        if let tables = rules.tables {
+            DroppedErrors.attempt("Docker's FORWARD chain isn't updated") {
+                try docker.apply(network, tables, rules.tool)
+            }
+        }
         return outcome
     }
 
-    /// Returns whether the host had any pairs.
+    /// Returns whether it removed any.
     private func removePairs(except kept: [HostNetwork.Pair], _ state: HostState, _ route: RouteNetlink) throws -> Bool
     {
         let present = state.links.map(\.name).filter { name in prefixes.contains(where: name.hasPrefix) }
         let kept = Dictionary(kept.lazy.map { ($0.bound, $0.name) }) { first, _ in first }
-        for bound in present {
-            let name = state.peer(of: bound)?.name
-            if name != nil, kept[bound] == name { continue }
-            if let egress = name.flatMap(EgressID.init(interface:)) { try route.stopSteering(mark: egress.mark) }
-            try route.remove(bound)
-        }
-        return !present.isEmpty
+        let unwanted = present.filter { kept[$0] == nil || kept[$0] != state.peer(of: $0)?.name }
+        for bound in unwanted { try route.remove(bound) }
+        return !unwanted.isEmpty
     }
 
-    private func listing() -> RuleListing {
-        let list = ["nft", "--terse", "--stateless", "list"]
-        // An old nft fails on tables that a newer one wrote.
-        let all = DroppedErrors.attempt("other firewalls aren't checked") { try tool.run(list + ["ruleset"]) }
-        return RuleListing(all ?? RuleSet.names.compactMap { try? tool.run(list + ["table", $0]) }.joined())
-    }
-
-    private mutating func inspect(_ outcome: inout Outcome) {
-        let authors = ruleChanges?.authors() ?? []
-        guard let network = installed, !network.rules.isEmpty, !authors.isEmpty else { return }
-        let listing = listing()
-        if !network.rules.isIntact(in: listing) {
-            installed = nil
-            isDamaged = true
-            let text =
-                " changed the rules for the host's attachments, ways out and published ports: they were made again"
-            outcome.reports.append(HostReport(.rules, HostReport.authors(authors) + text))
-        }
-        // Docker closes forwarding by itself. Other firewalls are an operator's decision.
-        firewalls = (network.hasEgress ? Firewall.all(in: listing, families: network.forwarding) : []).filter {
-            [tool] firewall in
-            firewall.kind != .docker
-                || DroppedErrors.attempt("Docker's rules stay closed") {
-                    try firewall.commands.map { try tool.run($0) }
-                } == nil
-        }
-    }
-
-    private mutating func install(_ network: HostNetwork, hasNewLinks: Bool) throws {
-        // The kernel may remove the chains of a link with it, so after changes of links the old rules aren't known.
-        let hasSameLinks = !hasNewLinks && installed?.pairs.map(\.nic) == network.pairs.map(\.nic)
-        let script = network.rules.script(after: hasSameLinks ? installed?.rules : nil)
-        if !script.isEmpty {
-            ruleChanges = try ruleChanges ?? RuleMonitor()
-            let command = ["nft", "--file", "/proc/self/fd/0"]
-            do { try tool.run(command, input: script) } catch {
-                // The old rules may have been flushed a moment ago.
-                let whole = network.rules.script(after: nil)
-                if whole == script { throw error }
-                try tool.run(command, input: whole)
+    /// Adds before it removes, so that moving a rule loses no packet. Returns a report if that repaired damage.
+    private mutating func writeRoutingRules(_ wanted: [RoutingRule], _ route: RouteNetlink) throws -> HostReport? {
+        let (found, before) = (Set(routingRules.found), exchange(&routingRules.written, with: []))
+        if found != Set(wanted) {
+            for rule in wanted where !found.contains(rule) { try route.add(rule) }
+            for rule in found.subtracting(wanted) { try route.remove(rule) }
+            guard Set(try route.rules().filter(\.isOwn)) == Set(wanted) else {
+                throw HostTool.Failure(description: "another program keeps changing the node's routing rules")
             }
         }
-        if !network.hasEgress, installed?.hasEgress != false {
-            DroppedErrors.attempt("rules for ways out stay in Docker's table") {
-                for command in Firewall.undoing(in: listing()) { try tool.run(command) }
-            }
-        }
-        if installed == nil { tracked = nil }
-        installed = network
-        isDamaged = false
+        routingRules.written = wanted
+        return found.isSuperset(of: before)
+            ? nil
+            : HostReport(
+                .links, "another program removed the routing rules for \(EgressID.prefix)*: they were restored")
     }
 
     /// A new egress link may have the number of another tenant's earlier one.
     private mutating func forgetConnections(ofNew pairs: [HostNetwork.Pair], _ state: HostState) {
         let egresses = pairs.compactMap { EgressID(interface: $0.name) }
-        guard let forwards = installed?.forwards, forwards != tracked || !egresses.isEmpty, !isIdle || tracked != nil
+        guard let forwards = installed?.forwards, forwards != tracked || !egresses.isEmpty,
+            installed != HostNetwork() || tracked != nil
         else {
             return
         }
@@ -175,7 +155,7 @@ package struct HostReconciler: Sendable {
         tracked = forwards
         DroppedErrors.attempt("senders to a published port may not reach its new machine") {
             try TrackedConnection.forget { connection in
-                egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark }
+                egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark & HostMark.mask }
                     || connection.contradicts(forwards, hostAddresses: own)
             }
         }
@@ -196,7 +176,9 @@ package struct HostReconciler: Sendable {
             do {
                 guard let pair = current[wanted.bound], pair.name == wanted.name
                 else {
-                    if isDamaged, state.link(wanted.name)?.has(.up) == true { try route.setDown(wanted.name) }
+                    if !rules.suspects.isEmpty, state.link(wanted.name)?.has(.up) == true {
+                        try route.setDown(wanted.name)
+                    }
                     continue
                 }
                 let isKnown = before[pair.bound] == pair
@@ -214,8 +196,4 @@ package struct HostReconciler: Sendable {
             "another program changed the state, addresses or routes of \(HostReport.list(repaired)): they were set again"
         outcome.reports.append(HostReport(.links, text))
     }
-}
-
-extension HostNetwork {
-    fileprivate var hasEgress: Bool { pairs.contains { !$0.gateways.isEmpty } }
 }

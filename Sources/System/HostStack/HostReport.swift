@@ -4,7 +4,7 @@
 public struct HostReport: Sendable, Equatable {
     /// The kind of resource that was changed.
     public enum Kind: String, Sendable, CaseIterable {
-        case datapath, ports, chains, queues, filters, rules, links, ipsec
+        case datapath, ports, chains, queues, filters, rules, links, ipsec, forwarding
     }
     public var kind: Kind
     public var text: String

@@ -19,10 +19,54 @@ struct HostSettings {
     private static func forwarding(_ family: AddressFamily) -> String { "net/\(family)/conf/all/forwarding" }
 
     var areUntouched: Bool { turnedOn.isEmpty }
-    func forwards(_ family: AddressFamily) -> Bool { sysctlValue(Self.forwarding(family)) == "1" }
-    func isRouter(_ family: AddressFamily) -> Bool { !turnedOn.contains(Self.forwarding(family)) && forwards(family) }
+    /// The kernel takes any value but 0 as "on". Docker, libvirt and operators write 1 when they need forwarding, so with this
+    /// value the node notices them. And Docker closes `FORWARD` only if it didn't find a 1.
+    private static let ownValue = "2"
 
-    /// Forwarding is never turned off again: a runtime that found it on relies on it.
+    private static func ownNote(_ family: AddressFamily) -> String { "\(forwarding(family))=\(ownValue)" }
+
+    func owner(_ family: AddressFamily) -> HostState.ForwardingOwner? {
+        switch sysctlValue(Self.forwarding(family)) {
+        case nil, "0": nil
+        case Self.ownValue where turnedOn.contains(Self.ownNote(family)): .node
+        default: turnedOn.contains(Self.forwarding(family)) ? .shared : .others
+        }
+    }
+
+    /// See ``HostState/forwardingLinks``.
+    func forwardingLinks(_ state: HostState) -> Set<String> {
+        guard owner(.ipv4) ?? .node == .node else { return [] }
+        return Set(
+            state.addresses.keys.filter {
+                !$0.hasPrefix("sel-") && sysctlValue("net/ipv4/conf/\($0)/forwarding") == "1"
+            })
+    }
+
+    /// See ``HostState/nonForwardingExits``.
+    func nonForwardingExits(_ state: HostState) -> Set<String> {
+        sysctlValue(Self.forwarding(.ipv4)) == "1"
+            ? state.exits[.ipv4, default: []].filter { sysctlValue("net/ipv4/conf/\($0)/forwarding") != "1" } : []
+    }
+
+    /// Turns off the forwarding that nobody needs any more. Call it before the rules that restrict it are removed.
+    mutating func release(_ network: HostNetwork, _ state: HostState) {
+        for link in state.nonForwardingExits where !network.forwarding.contains(.ipv4) {
+            setSysctl("net/ipv4/conf/\(link)/forwarding", "0")
+        }
+        for family in [AddressFamily.ipv4, .ipv6] where !network.forwarding.contains(family) {
+            if owner(family) == .node { setForwarding(family, "0", state) }
+            if turnedOn.remove(Self.ownNote(family)) != nil { save() }
+        }
+    }
+
+    /// The kernel copies the value to all links, so their own settings are written again.
+    private func setForwarding(_ family: AddressFamily, _ value: String, _ state: HostState) {
+        setSysctl(Self.forwarding(family), value)
+        // It also starts to accept redirects, which the operator may have turned off.
+        if family == .ipv4 { setSysctl("net/ipv4/conf/all/accept_redirects", "0") }
+        for link in state.forwardingLinks where family == .ipv4 { setSysctl("net/ipv4/conf/\(link)/forwarding", "1") }
+    }
+
     mutating func apply(_ network: HostNetwork, _ state: HostState, _ route: RouteNetlink) throws {
         let before = turnedOn
         defer { if turnedOn != before { save() } }
@@ -37,7 +81,7 @@ struct HostSettings {
 
     private mutating func forward(_ family: AddressFamily, _ state: HostState) throws {
         let name = Self.forwarding(family)
-        if family == .ipv6, !isRouter(family) {
+        if family == .ipv6, owner(family) != .others {
             // A host that forwards ignores router advertisements, and drops the default routes that they gave it.
             let nics = state.links.filter { $0.isNIC || $0.kind == "bridge" }.map(\.name)
             for nic in Set(state.exits.values.joined()).union(nics)
@@ -45,15 +89,23 @@ struct HostSettings {
                 setSysctl("net/ipv6/conf/\(nic)/accept_ra", "2")
             }
         }
-        if sysctlValue(name) != "1" {
-            setSysctl(name, "1")
-            if sysctlValue(name) != "1" { throw HostTool.Failure(description: "/proc/sys/\(name) can't be set to 1") }
-            turnedOn.insert(name)
+        if owner(family) == nil {
+            // Otherwise it was turned off after the survey, and the rules that restrict it are missing.
+            guard state.forwarding[family] != .others else { return }
+            turnedOn.remove(name)
+            turnedOn.insert(Self.ownNote(family))
+            save()
+            setForwarding(family, Self.ownValue, state)
+            if owner(family) == nil {
+                setSysctl(name, "1")
+                turnedOn.insert(name)
+            }
+            if owner(family) == nil { throw HostTool.Failure(description: "/proc/sys/\(name) can't be set") }
         }
         // IPv4 asks the link that a packet arrives by.
         for nic in state.exits[.ipv4] ?? []
         where family == .ipv4 && sysctlValue("net/ipv4/conf/\(nic)/forwarding") == "0" {
-            setSysctl("net/ipv4/conf/\(nic)/forwarding", "1")
+            setSysctl("net/ipv4/conf/\(nic)/forwarding", Self.ownValue)
         }
     }
 

@@ -4,6 +4,20 @@ import Wire
 
 /// The host's own network as it is.
 package struct HostState: Sendable, Equatable {
+    /// The link by which the host sends to the Internet from one of its addresses.
+    package struct InternetPath: Sendable, Equatable {
+        package var address: IPAddress
+        package var link: String
+    }
+
+    /// Who has enabled IP forwarding.
+    package enum ForwardingOwner: Sendable {
+        case node
+        /// The node, but others may have enabled it since without a trace, as under version 0.4.0.
+        case shared
+        case others
+    }
+
     private var table = LinkTable([])
     package var links: [RouteNetlink.Link] {
         get { table.all }
@@ -11,11 +25,22 @@ package struct HostState: Sendable, Equatable {
     }
     /// Addresses by the name of their link.
     package var addresses: [String: [InterfaceAddress]] = [:]
-    /// Names of the links with a default route.
+    /// The links that have a default route in the main table, or that route lookups for the Internet return.
     package var exits: [AddressFamily: Set<String>] = [:]
-    /// The families that the host forwards, and those of them that the node hasn't turned on.
-    package var forwards: Set<AddressFamily> = []
-    package var routes: Set<AddressFamily> = []
+    /// Those of them whose private networks workloads reach too: they have such a default route, and are no VPN.
+    package var lanExits: [AddressFamily: Set<String>] = [:]
+    /// The host's usual path of each family, and that of each address with a routing rule of its own.
+    package var internetPaths: [InternetPath] = []
+    /// Without the node's own.
+    package var routingRules: [RoutingRule] = []
+    /// No entry for a family that the host doesn't forward.
+    package var forwarding: [AddressFamily: ForwardingOwner] = [:]
+    /// Links for which others have enabled IPv4 forwarding, although not for the whole host.
+    package var forwardingLinks: Set<String> = []
+    /// Exits for which others have disabled it, although the host forwards.
+    package var nonForwardingExits: Set<String> = []
+    /// Whether the kernel supports the ``FlushGuard``.
+    package var hasOwnedTables = true
     /// Whether sources are checked against routes on all links (`rp_filter`).
     package var checksSources = false
     package var hasIPv6 = true
@@ -39,6 +64,8 @@ package struct HostState: Sendable, Equatable {
 
     package func link(_ name: String) -> RouteNetlink.Link? { table[name] }
 
+    package func link(_ index: Int32) -> RouteNetlink.Link? { table[index] }
+
     /// The other end of a veth pair.
     package func peer(of name: String) -> RouteNetlink.Link? {
         link(name).flatMap { table[$0.lower] }
@@ -49,6 +76,7 @@ extension RouteNetlink.Link {
     /// `IFF_*`.
     package enum Flag: UInt32 {
         case up = 0x1
+        case pointToPoint = 0x10
         case running = 0x40
         case noARP = 0x80
         case promiscuous = 0x100

@@ -69,7 +69,16 @@ struct PairWriter {
         let index = try route.index(of: pair.name)
         // One lookup tries both the rule and the route.
         let missing = pair.gateways.filter { route.route(to: $0, mark: egress.mark)?.links != [index] }
-        for gateway in missing { try route.steer(mark: egress.mark, to: gateway, on: pair.name) }
+        // The kernel drops neighbors when a link goes down or changes its MAC.
+        for gateway in pair.gateways { try route.addNeighbor(gateway, mac: pair.gatewayMAC, on: pair.name) }
+        for gateway in missing {
+            try route.setRoute(to: .all(gateway.family), via: gateway, on: pair.name, table: egress.mark)
+            guard route.route(to: gateway, mark: egress.mark)?.links != [index] else { continue }
+            let rule = state.routingRules.first { $0.family == gateway.family && $0.precedesAll }
+            throw HostTool.Failure(
+                description: rule.map { "the routing rule \"\($0)\" takes its packets, and needs a priority above 2" }
+                    ?? "its route has no effect")
+        }
         return !missing.isEmpty
     }
 

@@ -15,6 +15,8 @@ package struct PortForward: Sendable, Equatable {
     package var targetPort: UInt16
     /// See ``EgressID``.
     package var mark: UInt32
+    /// The interface that leads to the target.
+    package var link = ""
 
     package init(
         ipProtocol: UInt8, address: IPAddress?, ports: ClosedRange<UInt16>, target: IPAddress, targetPort: UInt16,
@@ -39,7 +41,7 @@ package struct PortForward: Sendable, Equatable {
 extension TrackedConnection {
     /// Whether a new connection with the same headers would go elsewhere. A steady sender would keep the old entry for ever.
     package func contradicts(_ forwards: [PortForward], hostAddresses: Set<IPAddress>) -> Bool {
-        let isOurs = mark == EgressID.attachedMark || EgressID.marks.contains(mark)
+        let isOurs = HostMark.isPublished(mark)
         // A TCP connection with the host itself ends by itself.
         guard
             isOurs || original.ipProtocol != IPProtocol.tcp && original.destination.map(hostAddresses.contains) == true
@@ -48,7 +50,7 @@ extension TrackedConnection {
             $0.takes(original.destination, ipProtocol: original.ipProtocol, port: original.destinationPort)
         }
         guard let forward else { return isOurs }
-        return mark != forward.mark || reply.source != forward.target
+        return mark & HostMark.mask != forward.mark || reply.source != forward.target
             || reply.sourcePort != forward.targetPort(of: original.destinationPort)
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Netlink
 
 /// The node's tables of nftables, in the syntax of nft(8).
 package struct RuleSet: Sendable, Equatable {
@@ -39,13 +40,14 @@ package struct RuleSet: Sendable, Equatable {
     package var packets = Table()
     package var frames = Table()
 
-    static let names = ["inet selvage_host", "netdev selvage_host"]
+    static let packetTable = NFTables.Table(.inet, "selvage_host")
+    static let names = [packetTable, NFTables.Table(.netdev, "selvage_host")]
     /// The table that version 0.3.0 had for attachments.
     private static let formerTable = "inet selvage_legs"
 
     package var isEmpty: Bool { packets.chains.isEmpty && frames.chains.isEmpty }
     private var tables: [(name: String, content: Table)] {
-        zip(Self.names, [packets, frames]).map { ($0, $1) }
+        zip(Self.names, [packets, frames]).map { ($0.description, $1.withDigest) }
     }
 
     /// The transaction that leads to these rules. It leaves alone what is equal, so that a large map slows no other change.
@@ -55,8 +57,9 @@ package struct RuleSet: Sendable, Equatable {
         // Adding a table first makes it, if it is gone.
         func deletion(_ table: String) -> [String] { ["add table \(table)", "delete table \(table)"] }
         var lines = old == nil ? deletion(Self.formerTable) : []
+        let oldTables = old?.tables
         for (place, (name, table)) in tables.enumerated() {
-            let before = old?.tables[place].content
+            let before = oldTables?[place].content
             if before == table { continue }
             if before == nil || table.chains.isEmpty { lines += deletion(name) }
             if !table.chains.isEmpty { lines += table.commands(name, after: before ?? Table()) }
@@ -64,17 +67,22 @@ package struct RuleSet: Sendable, Equatable {
         return lines.map { $0 + "\n" }.joined()
     }
 
-    /// Whether all chains are there, each with as many rules as it should have.
-    package func isIntact(in listing: RuleListing) -> Bool {
-        tables.allSatisfy { name, table in
-            let found = listing.tables[name] ?? [:]
-            return found.mapValues(\.rules.count) == table.chains.mapValues(\.rules.count)
-                && !found.values.contains(where: \.dropsByDefault)
-        }
+    /// Whether the kernel's tables came from these rules, and not from a saved copy of others.
+    func matches(_ snapshots: [NFTables.Snapshot?]) -> Bool {
+        tables.map { $0.content.chains.mapValues(\.rules.count) } == snapshots.map { $0?.ruleCounts ?? [:] }
     }
 }
 
 extension RuleSet.Table {
+    /// With an empty chain whose name is a hash of all rules.
+    fileprivate var withDigest: Self {
+        if chains.isEmpty { return self }
+        var table = self
+        let digest = UInt(bitPattern: chains.mapValues(\.rules).hashValue)
+        table.chains["digest_" + String(digest, radix: 16)] = RuleSet.Chain(nil, [])
+        return table
+    }
+
     fileprivate func commands(_ table: String, after old: Self) -> [String] {
         let changed = chains.filter { old.chains[$0.key] != $0.value }.sorted { $0.key < $1.key }
         let gone = old.chains.keys.filter { chains[$0] == nil }.sorted()
@@ -83,7 +91,8 @@ extension RuleSet.Table {
         for (name, declaration) in sets where old.sets[name] == nil { lines.append("set \(name) { \(declaration); }") }
         for (name, shift) in shifts where old.shifts[name] == nil {
             let elements = zip(shift.ports, Int(shift.first)...).map { "\($0) : \($1)" }.joined(separator: ",")
-            lines.append("map \(name) { type inet_service : inet_service; elements = { \(elements) }; }")
+            lines.append(
+                "map \(name) { type inet_service : inet_service; flags constant; elements = { \(elements) }; }")
         }
         for (name, chain) in changed {
             lines.append("chain \(name) {")

@@ -39,6 +39,35 @@ package struct ConntrackNetlink {
         try socket.request(&request, "delete a tracked connection")
     }
 
+    /// Adds an established connection, with either SNAT or DNAT.
+    ///
+    /// - Parameter zone: of the original direction only.
+    package func add(_ original: ConnectionTuple, translatedTo new: ConnectionTuple, zone: UInt16, mark: UInt32) throws
+    {
+        var request = Entry.message(1 << 8, family: Self.number(original.family))  // IPCTNL_MSG_CT_NEW
+        request.flags = 0x600  // NLM_F_CREATE | NLM_F_EXCL
+        Self.append(original, as: .original, zone: zone, to: &request)
+        Self.append(original.reversed, as: .reply, to: &request)
+        request.attribute(Entry.Attribute.timeout.rawValue, UInt32(5).bigEndian)
+        request.attribute(Entry.Attribute.mark.rawValue, mark.bigEndian)
+        let isSource = new.source != original.source
+        // CTA_NAT_SRC or CTA_NAT_DST, with the lowest address and port of a range.
+        request.nest((isSource ? 6 : 13) | Entry.nested) { nat in
+            nat.attribute(new.family == .ipv4 ? 1 : 4, bytes: (isSource ? new.source : new.destination).bytes)
+            nat.nest(3 | Entry.nested) { $0.attribute(1, (isSource ? new.sourcePort : new.destinationPort).bigEndian) }
+        }
+        if original.ipProtocol == IPProtocol.tcp {
+            request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
+                // TCP_CONNTRACK_ESTABLISHED, and IP_CT_TCP_FLAG_BE_LIBERAL for replies.
+                info.nest(1 | Entry.nested) { tcp in
+                    tcp.attribute(1, UInt8(3))
+                    tcp.attribute(5, bytes: [8, 8])
+                }
+            }
+        }
+        try socket.request(&request, "add a tracked connection")
+    }
+
     /// Visits the entries with a mark.
     package func walk(mark: UInt32, mask: UInt32, _ body: (TrackedConnection) -> Void) throws {
         var request = Entry.message(Entry.get, family: 0)
@@ -70,8 +99,17 @@ package struct ConntrackNetlink {
 
     private static func request(_ type: UInt16, _ tuple: ConnectionTuple, _ zone: UInt16) -> NetlinkMessage {
         var request = Entry.message(type, family: number(tuple.family))
+        append(tuple, as: .original, to: &request)
+        if zone != 0 { request.attribute(Entry.Attribute.zone.rawValue, zone.bigEndian) }
+        return request
+    }
+
+    private static func append(
+        _ tuple: ConnectionTuple, as direction: Entry.Attribute, zone: UInt16 = 0, to request: inout NetlinkMessage
+    ) {
         let source: UInt16 = tuple.family == .ipv4 ? 1 : 3
-        request.nest(Entry.Attribute.original.rawValue | Entry.nested) { parts in
+        request.nest(direction.rawValue | Entry.nested) { parts in
+            if zone != 0 { parts.attribute(3, zone.bigEndian) }
             parts.nest(1 | Entry.nested) { addresses in
                 addresses.attribute(source, bytes: tuple.source.bytes)
                 addresses.attribute(source + 1, bytes: tuple.destination.bytes)
@@ -82,7 +120,5 @@ package struct ConntrackNetlink {
                 ports.attribute(3, tuple.destinationPort.bigEndian)
             }
         }
-        if zone != 0 { request.attribute(Entry.Attribute.zone.rawValue, zone.bigEndian) }
-        return request
     }
 }

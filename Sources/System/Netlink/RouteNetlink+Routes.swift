@@ -13,6 +13,7 @@ extension RouteNetlink {
         /// Indexes of the links of all next hops.
         package var links: [Int32]
         package var metric: UInt32 = 0
+        package var prefixLength = 0
 
         package init(family: AddressFamily, origin: UInt8, links: [Int32]) {
             self.family = family
@@ -42,11 +43,17 @@ extension RouteNetlink {
     }
 
     /// The route that the host uses for a destination; `nil` if it has none, or if the address is its own.
-    package func route(to destination: IPAddress, mark: UInt32 = 0) -> Egress? {
+    ///
+    /// - Parameter input: the link by which a forwarded packet arrives. The kernel then checks its source too.
+    package func route(to destination: IPAddress, from source: IPAddress? = nil, input: Int32? = nil, mark: UInt32 = 0)
+        -> Egress?
+    {
         // RTM_F_FIB_MATCH asks for the whole route, and not for one next hop of it.
         var request = routeRequest(
             family: destination.family == .ipv4 ? AF_INET : AF_INET6, length: destination.family.width, flags: 0x2000)
         request.attribute(1, bytes: destination.bytes)  // RTA_DST
+        if let source { request.attribute(2, bytes: source.bytes) }  // RTA_SRC
+        if let input { request.attribute(3, input) }  // RTA_IIF
         if mark != 0 { request.attribute(16, mark) }  // RTA_MARK
         var found: Egress?
         try? socket.request(&request, "find the route to \(destination)") { found = Self.egress($0) }
@@ -77,7 +84,7 @@ extension RouteNetlink {
         return message
     }
 
-    fileprivate static func routeHeader(_ reader: NetlinkReader) -> rtmsg? {
+    static func routeHeader(_ reader: NetlinkReader) -> rtmsg? {
         reader.payload.count >= MemoryLayout<rtmsg>.size ? reader.payload.loadUnaligned(as: rtmsg.self) : nil
     }
 
@@ -88,6 +95,7 @@ extension RouteNetlink {
         else { return nil }
         let family: AddressFamily = Int32(header.rtm_family) == AF_INET ? .ipv4 : .ipv6
         var egress = Egress(family: family, origin: header.rtm_protocol, links: [])
+        egress.prefixLength = Int(header.rtm_dst_len)
         reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
             if type == 4, let index = value.number(Int32.self) { egress.links.append(index) }  // RTA_OIF
             if type == 6 { egress.metric = value.number() ?? 0 }  // RTA_PRIORITY

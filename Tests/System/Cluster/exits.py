@@ -47,7 +47,7 @@ OTHERS = {
     4: ["192.0.2.102", "192.0.2.255", "127.0.0.1", METADATA, "198.19.0.1", "10.0.1.12"],
     6: ["2001:db8:2::102", "2001:db8:2::", "::1", "fd00:ec2::254", "::ffff:192.0.2.2", "fd00:1::12"],
 }
-DAMAGE = ["true", "nft flush ruleset", "nft delete table netdev selvage_host", "ip rule delete priority 50; ip -6 rule delete priority 50"]
+DAMAGE = ["true", "nft flush ruleset", "nft delete table inet selvage_host", "ip rule delete table 0x5e000001; ip -6 rule delete table 0x5e000001"]
 
 
 def checksum(data):

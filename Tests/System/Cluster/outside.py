@@ -63,7 +63,7 @@ def way_out(lan):
     lan.start("n1")
     check("a connection outlives the node", answers("far", a1, FAR[6], 80) and say(twins[0]) and say(twins[1]))
     for damage in ("nft flush ruleset", "nft flush chain inet selvage_host outward", "ip link set sel-way1 down", "ip link delete sel-way1",
-                   "ip address flush dev sel-way1", "ip rule delete priority 50; ip -6 rule delete priority 50", "sysctl -q net.ipv4.ip_forward=0"):
+                   "ip address flush dev sel-way1", "ip rule delete table 0x5e000001; ip -6 rule delete table 0x5e000001", "sysctl -q net.ipv4.ip_forward=0"):
         sh(n1, damage)
         check(f"mended: {damage}", all(answers("far", machine, FAR[family], 80) for machine in (a1, b1) for family in (4, 6)))
     check("and reported", lan.alarm("n1", "host", "nft changed the rules") and lan.alarm("n1", "host", "sel-way"))
@@ -81,7 +81,6 @@ def way_out(lan):
     check("nothing stays", wait_for(lambda: not any(word in sh(n1, left) for word in ("sel-way", "fwmark", "nat hook")), 10, "the removal"))
     sh(n1, f"ip route add default via {ROUTER[4]}")
     sh(lan.hosts[1], f"ip route add {FAR[4]} via {host_address(1)}")
-    wait_for(lambda: "eth0" in sh(n1, "nft list ruleset"), 10, "a rule for the card")
     check("but the host doesn't become a router", not ask(lan.hosts[1], FAR[4], 80))
 
 

@@ -74,19 +74,6 @@ import Wire
         #expect(plan.network.rules.script(after: nil).contains("meta l4proto 17 masquerade to :12000-29999"))
     }
 
-    @Test(
-        arguments: [
-            ("drop", [], Firewall.Kind.docker), ("accept", [], nil), ("drop", ["iifname", "oifname"], nil),
-            ("accept", ["reject", "iifname", "oifname"], .iptables),
-        ] as [(String, [String], Firewall.Kind?)])
-    func `only rules that packets reach open a firewall`(_ policy: String, _ words: [String], _ kind: Firewall.Kind?) {
-        let rules = words.map { $0 == "reject" ? "\t\tcounter reject\n" : "\t\t\($0) \"sel-way*\" counter accept\n" }
-        let chain =
-            "\tchain FORWARD {\n\t\ttype filter hook forward priority filter; policy \(policy);\n\(rules.joined())\t}\n"
-        let listing = RuleListing("table ip filter {\n\tchain DOCKER-USER {\n\t}\n\(chain)}\n")
-        #expect(Firewall.all(in: listing, families: [.ipv4]).first?.kind == kind)
-    }
-
     @Test func `joined ranges have the same ports`() {
         var random = SeededRandom(seed: SeededRandom.seed)
         let singles = (UInt16(65_000)...65_535).filter { _ in random.next() % 20 > 0 }.map { port in

@@ -5,9 +5,9 @@ import Wire
 /// benchmarks (RFC 2544), which the Internet doesn't route. Only single addresses get routes.
 package enum Transit {
     package static let families = [AddressFamily.ipv4, .ipv6]
-    /// The MAC that routers send from, and that the hosts' ends have: without ARP, Linux sends to its own MAC.
+    /// The MAC that routers send from.
     package static let mac = MACAddress(bits: 0x0e5e_1f00_0001)
-    /// The MAC that routers send to. No interface has it, so a host ignores their frames unless its rules are in force.
+    /// The MAC that routers send to.
     package static var hostMAC: MACAddress { MACAddress(bits: 0x0e5e_1f00_0002) }
 
     private static let poolNumbers = 0x4000..<0x8000

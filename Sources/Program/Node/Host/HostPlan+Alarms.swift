@@ -8,7 +8,7 @@ extension HostPlan {
     static let alarmKinds: [Alarm.Kind] = [.legs, .outside, .published, .firewall]
 
     /// The alarms about all that the plan leaves out, or that couldn't be applied.
-    func alarms(after outcome: HostReconciler.Outcome) -> [Alarm] {
+    func alarms(after outcome: HostReconciler.Outcome, _ conflicts: [HostConflict]) -> [Alarm] {
         var alarms = issues.map { Alarm(Self.kind(of: $0.subject), about: $0.subject, $0.cause, remedy: $0.remedy) }
         let remedy = "fix the cause; the node keeps retrying"
         for (pair, reason) in outcome.failures {
@@ -22,11 +22,13 @@ extension HostPlan {
                 "the host's attachments, ways out and published ports can't be set: \(printable(reason, limit: 400))"
             alarms.append(Alarm(.legs, cause, remedy: remedy))
         }
-        for firewall in outcome.firewalls {
-            let commands = firewall.commands.map { $0.joined(separator: " ") }.joined(separator: "; ")
-            let cause =
-                "\(firewall.kind.rawValue) drops packets between machines and the outside, in table \(firewall.table)"
-            alarms.append(Alarm(.firewall, about: firewall.table, cause, remedy: commands))
+        for (index, conflict) in conflicts.enumerated() {
+            let earlier = conflicts[..<index].count { $0.table == conflict.table }
+            let subject = (conflict.table ?? "routing") + (earlier > 0 ? " \(earlier + 1)" : "")
+            alarms.append(
+                Alarm(
+                    conflict.table == nil ? .outside : .firewall, about: subject, conflict.cause,
+                    remedy: conflict.remedy))
         }
         return alarms
     }

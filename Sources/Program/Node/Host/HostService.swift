@@ -5,6 +5,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Founding
+import Glibc
 import HostSide
 import HostStack
 import Linux
@@ -29,6 +30,7 @@ final class HostService: NodeService {
     private struct Progress {
         var reconciler: HostReconciler?
         var desired: (revision: UInt64, value: DesiredHostState)?
+        var verifier = HostVerifier()
         var servers = HostServers()
         var shares = TrackingShares()
         var damage = HostAlarms()
@@ -36,6 +38,7 @@ final class HostService: NodeService {
     /// Only jobs of `worker` lock it.
     private let progress = Mutex(Progress())
     private let latest = Mutex<(plan: HostPlan, outcome: HostReconciler.Outcome)?>(nil)
+    private let conflicts = Mutex<[HostConflict]>([])
     /// Waits for `nft`, which may hang.
     private let worker: SerialThread
     private let isStopping = Atomic(false)
@@ -58,12 +61,30 @@ final class HostService: NodeService {
         worker.add { [self] in reconcile() }
         worker.add { waker.wake() }
         waker.wait(until: monotonicNanoseconds() + HostTool.slowSeconds * 1_000_000_000)
+        guard let monitor = try? HostPolicyMonitor() else { return }
+        _ = try NamedThread("sel-policy") { [self] in
+            while !isStopping.load(ordering: .relaxed) {
+                guard monitor.wait(milliseconds: 5000) else { continue }
+                runtime.fire(Self.awaited)
+                // Some programs change their rules all the time.
+                usleep(200_000)
+            }
+        }
     }
 
     var controllers: [Controller] {
         [
             Controller("host-network", on: [Self.awaited], every: .seconds(1), thread: worker) { [self] _ in reconcile()
             }.with(initialDelay: .seconds(1)),
+            Controller("host-probes", every: .seconds(1), thread: worker) { [self] pass in
+                if !verify() { pass.cooldown = .fixed(.seconds(3)) }
+            },
+            Controller("saved-ruleset", every: .seconds(5), thread: worker) { [replica] _ in
+                guard let (saved, breaksBoot) = SavedRuleset.check(), breaksBoot else {
+                    return replica.alarms.clear(.host, about: "saved")
+                }
+                replica.alarms.raise(Alarm(.host, about: "saved", saved.cause, remedy: saved.remedy))
+            },
             Controller("host-addresses", every: .seconds(2)) { [self] _ in if hasEgress { await others.ask() } },
         ]
     }
@@ -85,7 +106,7 @@ final class HostService: NodeService {
         if hasEgress, !others.areKnown { await others.ask() }
         try await worker.run { [self] in
             if isStopping.load(ordering: .relaxed) { throw StoreRefusal.stopped("it is shutting down") }
-            try round(inspects: false)
+            try round()
             guard let port, let (plan, outcome) = latest.withLock({ $0 }) else { return }
             if let own = plan.issues.first(where: {
                 $0.isRefusal && ["\(port.path)", port.interface].contains($0.subject)
@@ -128,7 +149,7 @@ final class HostService: NodeService {
     func follow(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
         guard let (plan, outcome) = latest.withLock({ $0 }) else { return ("the host has no way out yet", true) }
         let step = plan.follow(key, from: router, by: (try? RouteNetlink())?.route(to: key.ipDestination)?.links ?? [])
-        guard !step.isDropped, outcome.failure != nil || !outcome.firewalls.isEmpty else { return step }
+        guard !step.isDropped, outcome.failure != nil || conflicts.withLock({ !$0.isEmpty }) else { return step }
         return (step.text + "; BUT THE HOST MAY DROP IT: see selvage status", false)
     }
 
@@ -136,10 +157,24 @@ final class HostService: NodeService {
 
     @available(*, noasync)
     private func reconcile() {
-        do { try round(inspects: true) } catch {
+        do { try round() } catch {
             replica.alarms.set(
                 .legs, Alarm(.legs, "the host's network doesn't change: \(error)", remedy: "fix the cause"))
         }
+    }
+
+    /// Sends the probes that are due; the next round shows their results. Returns false if they can't be sent.
+    @available(*, noasync)
+    private func verify() -> Bool {
+        let found = progress.withLock { progress -> [HostConflict]? in
+            guard let (plan, outcome) = latest.withLock({ $0 }), outcome.failure == nil else { return [] }
+            let generation = progress.reconciler?.firewallGeneration ?? 0
+            return DroppedErrors.attempt("egress and published ports aren't verified") {
+                try progress.verifier.verify(plan.probes, in: plan.environment.state, firewallGeneration: generation)
+            }
+        }
+        if let found, conflicts.withLock({ exchange(&$0, with: found) != $0 }) { runtime.fire(Self.awaited) }
+        return found != nil
     }
 
     /// Raises an alarm, which the end of the round replaces. Returns whether to go on waiting.
@@ -150,7 +185,7 @@ final class HostService: NodeService {
     }
 
     @available(*, noasync)
-    private func round(inspects: Bool) throws {
+    private func round() throws {
         let topology = replica.state.topology
         try progress.withLock { progress in
             var reconciler =
@@ -165,7 +200,7 @@ final class HostService: NodeService {
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             let last = latest.withLock { $0?.plan }
-            if desired.isEmpty, last?.desired == desired, reconciler.isIdle {
+            if desired.isEmpty, last?.desired == desired, reconciler.isIdle() {
                 return progress.damage.show([], on: replica.alarms)
             }
             let (bound, vital) = (topology.ports.bound(to: agent.host), agent.vitalInterfaces)
@@ -174,10 +209,10 @@ final class HostService: NodeService {
             environment.otherHosts = areOthersKnown ? others.all : nil
             let isSame = last?.desired == desired && last?.environment == environment
             let plan = (isSame ? last : nil) ?? HostPlan(desired, in: environment)
-            let outcome = try reconciler.apply(plan.network, to: environment.state, inspects: inspects)
+            let outcome = try reconciler.apply(plan.network, to: environment.state)
             latest.withLock { $0 = (plan, outcome) }
             progress.damage.show(outcome.reports, on: replica.alarms)
-            let alarms = plan.alarms(after: outcome)
+            let alarms = plan.alarms(after: outcome, plan.probes.isEmpty ? [] : conflicts.withLock { $0 })
             for kind in HostPlan.alarmKinds { replica.alarms.set(kind, alarms.filter { $0.kind == kind }) }
         }
     }
@@ -187,6 +222,7 @@ final class HostService: NodeService {
         -> HostEnvironment
     {
         var environment = HostEnvironment(state)
+        environment.peerAddress = splitAddress(identity.peerAddress).flatMap { IPAddress($0.host) }
         environment.listeners =
             DroppedErrors.attempt("published ports may hide servers of the host") {
                 try progress.servers.find(at: desired.contestedPorts)
