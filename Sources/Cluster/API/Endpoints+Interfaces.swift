@@ -13,7 +13,7 @@ import Topology
 struct InterfaceEndpoints {
     let node: any NodeInterface
 
-    var all: [Endpoint] { [list, connect, release] }
+    var all: [Endpoint] { [list, connect, networks, release] }
 
     private static let settings = Form<GuestSettings>.record().schema
     private static let name = Endpoint.Parameter.path("name", "The interface on this node's host.")
@@ -69,6 +69,22 @@ struct InterfaceEndpoints {
             settings.hasWayOut =
                 request.container != nil && node.replica.state.topology.outsideRouter(of: port.path.device) != nil
             return .json(settings.value(.api))
+        }
+    }
+
+    private var networks: Endpoint {
+        Endpoint(
+            method: .get, path: "/v1/interfaces/{name}/networks", id: "list-interface-networks", tag: "interfaces",
+            summary: "The networks behind an interface's gateways.", access: .operator, parameters: [Self.name],
+            answers: [.init(status: 200, text: "Empty if a gateway may lead anywhere.", schema: .array(.string()))],
+            problems: [422]
+        ) { [node] call in
+            let topology = node.replica.state.topology
+            let networks = topology.port(at: try place(call)).map {
+                topology.networks(
+                    behind: GuestSettings(of: $0, on: node.name, in: topology).gateways, of: $0.path.device)
+            }
+            return .json(Value.array((networks ?? []).map { .text($0) }))
         }
     }
 

@@ -35,10 +35,10 @@ extension DockerDriver {
     /// Docker's own bridge has published, and only the second names the container.
     static let unpublished = Mutex<[String: [Mapping]]>([:])
 
-    func noteContainer(_ veth: Veth, _ body: Value) async throws {
+    func noteContainer(_ veth: Veth, _ body: Value, publishes: Bool) async throws {
         let mappings = Self.unpublished.withLock { $0.removeValue(forKey: veth.name) } ?? []
         let container = body[at: "SandboxKey"].word.map { shortHash($0, 15) }
-        try await publish(needsDefaultRoute(veth) ? [] : mappings, by: veth, container: container)
+        try await publish(!publishes || needsDefaultRoute(veth) ? [] : mappings, by: veth, container: container)
     }
 
     func publishByDefaultRoute(_ veth: Veth, _ body: Value) async throws {

@@ -231,7 +231,7 @@ package struct DockerDriver: Sendable {
     }
 
     /// Asks Docker's own API: it tells drivers neither the name of a container nor its aliases.
-    private static func ask(_ path: String, seconds: Int64) async throws -> Value {
+    static func ask(_ path: String, seconds: Int64) async throws -> Value {
         try Value(json: await APIClient(.socket("/run/docker.sock"), timeoutSeconds: seconds).call("GET", path).body)
     }
 
@@ -268,14 +268,20 @@ package struct DockerDriver: Sendable {
     private func join(_ veth: Veth, _ body: Value) async throws -> Value {
         let topology = node.replica.state.topology
         guard let known = topology.port(at: place(veth)) else { throw Self.lostPort }
-        let mtu = GuestSettings(of: known, on: node.name, in: topology).mtu
+        let planned = GuestSettings(of: known, on: node.name, in: topology)
         try await node.hostThread.run {
             veth.remove()
             veth.expect()
-            try RouteNetlink().addBoundVeth(veth.name, peer: veth.spare, mtu: mtu, mac: known.mac)
+            try RouteNetlink().addBoundVeth(veth.name, peer: veth.spare, mtu: planned.mtu, mac: known.mac)
         }
         let container = try? await name(veth, body, seconds: 2)
-        try await noteContainer(veth, body)
+        let networks = topology.networks(behind: planned.gateways, of: known.path.device)
+        // While Docker itself starts, ports that this network can't publish show that the container has another.
+        let cannotPublish =
+            !body[at: "Options", "com.docker.network.portmap"].items.isEmpty
+            && !topology.isAttached(node.name, to: known.path.device)
+        let isSecondary = networks.isEmpty ? false : await Self.hasOtherGateway(container: container) ?? cannotPublish
+        try await noteContainer(veth, body, publishes: !isSecondary)
         Task {
             do {
                 // Docker answers nothing until it has restarted its containers.
@@ -294,7 +300,8 @@ package struct DockerDriver: Sendable {
                     ["Destination": .text($0.destination), "RouteType": .integer(0), "NextHop": .text($0.gateway)]
                 }),
         ]
-        for gateway in settings.gateways {
+        if isSecondary { addSecondaryRoutes(to: networks, settings, sandbox: body[at: "SandboxKey"].words()) }
+        for gateway in settings.gateways where !isSecondary {
             answer[gateway.family == .ipv4 ? "Gateway" : "GatewayIPv6"] = .text(gateway)
         }
         return answer

@@ -40,14 +40,15 @@ struct ContainerLink {
                 throw MachineError(.invalid, settings.port, "has no address", "give the port one")
             }
             try RouteNetlink().setMTU(veth.name, settings.mtu)
-            return (settings, try namespace.inside { try configure(settings, isRouted) })
+            let networks = settings.hasWayOut || settings.gateways.isEmpty ? [] : await node.networks(behind: veth.name)
+            return (settings, try namespace.inside { try configure(settings, isRouted, networks) })
         } catch {
             try? await remove()
             throw error
         }
     }
 
-    private func configure(_ settings: GuestSettings, _ isRouted: Bool) throws -> [DHCPRoute] {
+    private func configure(_ settings: GuestSettings, _ isRouted: Bool, _ networks: [Prefix]) throws -> [DHCPRoute] {
         let links = try RouteNetlink()
         try links.setMAC(interface, settings.mac)
         try links.setMTU(interface, settings.mtu)
@@ -63,19 +64,32 @@ struct ContainerLink {
             { return false }
             return true
         }
-        return try routes + (isRouted ? settings.gateways : []).map { try addDefaultRoute(via: $0, settings, links) }
+        return try routes
+            + (isRouted ? settings.gateways : []).map { try addDefaultRoute(via: $0, settings, networks, links) }
     }
 
     /// Each network has a default route, so that the container keeps one when it leaves another. Routes of other plugins that
-    /// have the usual metric come first, then networks with a way out, then the others, each in order of age.
-    private func addDefaultRoute(via gateway: IPAddress, _ settings: GuestSettings, _ links: RouteNetlink) throws
+    /// have the usual metric come first, then networks with host egress, then the others, each in order of age. A gateway that
+    /// leads only to some `networks` also comes after podman's own bridge (metric 100), and gets routes for these.
+    private func addDefaultRoute(
+        via gateway: IPAddress, _ settings: GuestSettings, _ networks: [Prefix], _ links: RouteNetlink
+    ) throws
         -> DHCPRoute
     {
-        let first: UInt32 = (gateway.family == .ipv4 ? 0 : 1024) + (settings.hasWayOut ? 1 : 50)
+        let first: UInt32 =
+            (gateway.family == .ipv4 ? 0 : 1024) + (settings.hasWayOut ? 1 : networks.isEmpty ? 50 : 200)
         let taken = Set(try links.defaultRoutes().filter { $0.family == gateway.family }.map(\.metric))
         var metric = taken.filter((first..<first + 49).contains).max() ?? first
         while taken.contains(metric) { metric += 1 }
         try links.addRoute(to: .all(gateway.family), via: gateway, metric: metric)
+        for network in networks
+        where network.family == gateway.family
+            && !settings.addresses.contains(where: {
+                $0.network.contains(network.address) && $0.length <= network.length
+            })
+        {
+            try links.setRoute(to: network, via: gateway, on: interface, table: RoutingRule.mainTable, metric: metric)
+        }
         return DHCPRoute(.all(gateway.family), via: gateway)
     }
 

@@ -4,6 +4,7 @@ import Client
 import Fields
 import Machines
 import Topology
+import Wire
 
 /// The node of this host, as plugins call it.
 struct LocalNode {
@@ -42,6 +43,13 @@ struct LocalNode {
     func interfaces() async throws -> [GuestSettings] {
         try Value(json: await client.call("GET", "/v1/interfaces", query: [("stale", "true")]).body).items.map(
             Self.settings)
+    }
+
+    /// Empty if the gateways may lead anywhere, or if the node is older than 0.5.0.
+    func networks(behind interface: String) async -> [Prefix] {
+        let list = try? Value(
+            json: await client.call("GET", "/v1/interfaces/\(percentEncoded(interface))/networks").body)
+        return (list?.items ?? []).compactMap { try? Prefix(parsing: $0.words()) }
     }
 
     func bridge(_ name: String) async throws -> Value {

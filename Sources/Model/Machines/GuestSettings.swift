@@ -76,6 +76,25 @@ extension Topology {
         bridge.dhcp.first { $0.subnet == network }?.router ?? router(of: bridge, in: network)
     }
 
+    /// All destinations that a guest's gateways have routes for; empty if one of them may lead anywhere.
+    package func networks(behind gateways: [IPAddress], of bridge: DevicePath) -> [Prefix] {
+        let linked = ports.linked(of: bridge).compactMap { $0.peer.flatMap { ports[$0] } }
+        var found: Set<Prefix> = []
+        for gateway in gateways {
+            guard let port = linked.first(where: { $0.addresses.contains { $0.address == gateway } }),
+                let router = routers[port.path.device], router.outside != .hosts, router.bgp == nil
+            else { return [] }
+            let connected = ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses).map(\.network)
+            found.formUnion(
+                (connected
+                    + router.routes.filter { $0.nextHop != .blackhole && $0.nextHop != .reject }.map(\.destination)
+                    + router.translation.answered.map { Prefix($0) }).filter {
+                        $0.family == gateway.family
+                    })
+        }
+        return found.count > Outside.mostEntries || found.contains { $0.length == 0 } ? [] : found.sorted()
+    }
+
     fileprivate func router(of bridge: Bridge, in network: Prefix) -> IPAddress? {
         ports.linked(of: bridge.path).filter { $0.vlan == .access(0) }.compactMap { $0.peer.flatMap { ports[$0] } }
             .flatMap(\.addresses).map(\.address).filter(network.contains).min()

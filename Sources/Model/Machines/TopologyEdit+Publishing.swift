@@ -40,7 +40,7 @@ extension Topology {
         outsideRouter(of: port.path.device) != nil && !isAttached(port.host ?? "", to: port.path.device)
     }
 
-    fileprivate func isAttached(_ host: String, to bridge: DevicePath) -> Bool {
+    package func isAttached(_ host: String, to bridge: DevicePath) -> Bool {
         port(at: HostInterface(host: host, interface: HostLeg(bridge).boundInterface)) != nil
     }
 }
@@ -48,6 +48,6 @@ extension Topology {
 extension PublishedPort {
     /// The remedy for a bridge whose machines a host can't reach.
     package static func remedy(in bridge: DevicePath) -> String {
-        "set outside: hosts on its router, or run selvage attach \(bridge) there"
+        "set outside: hosts on its router, or run selvage attach \(bridge) there; a podman network with publish=false leaves them to another"
     }
 }

@@ -59,6 +59,20 @@ n1.run("podman run -d --network podman --network back -p 8090:80 nginx:alpine")
 check("podman's own bridge publishes beside a back network", serves(n1, "192.0.2.1:8090") and n1.run("selvage status --strict"))
 n1.run("podman rm -af")
 
+n1.run("selvage apply - --wait", """tenants: { corp: { bridges: { apps: { subnet: 10.8.1.0/24 }, db: { subnet: 10.8.2.0/24 } },
+    routers: { gw: { links: [{ bridge: apps }, { bridge: db }] } } } }""")
+for runtime, option, port in ("docker", "--ipam-driver selvage --ipam-opt", 91), ("podman", "-o publish=false -o", 92):
+    n1.run(f"""{runtime} network create -d selvage {option} bridge=corp/apps apps
+        {runtime} network create -d selvage {option} bridge=corp/db --subnet 10.8.2.0/24 db
+        {runtime} run -d --name db --network db --ip 10.8.2.{port} nginx:alpine; {runtime} run -d --name app -p {port}:80 nginx:alpine
+        iptables -I DOCKER-USER -i podman0 -j ACCEPT; iptables -I DOCKER-USER -o podman0 -j ACCEPT""")
+    for step in "network connect apps", "restart", "network connect db":
+        n1.run(f"{runtime} {step} app")
+        check(f"{runtime}: a port of its own bridge survives {step}",
+              serves(outside, f"192.0.2.1:{port}") and fetches(f"{runtime} exec app", f"10.8.2.{port}"))
+    check("without an alarm", wait_for(lambda: n1.run("selvage status --strict"), 20, "a green status"))
+    n1.run(f"{runtime} rm -f app db")
+
 refused("Docker: the node keeps its port", "already in use", 125, lambda: n1.run(f"{RUN} -p 7421:80 nginx:alpine"))
 n1.run(f"{RUN} -p 9000-9010:80 nginx:alpine; {RUN} -p 9000-9010:80 nginx:alpine")
 check("each container gets a free port of a choice", serves(outside, "192.0.2.1:9000", "192.0.2.1:9001"))
@@ -84,7 +98,7 @@ for name, start, stop in (
 ):
     n1.run(start)
     remedy = wait_for(firewall_remedy, 30, f"an alarm about {name}")
-    assert n1.run("docker exec www timeout 2 wget -qO- 192.0.2.3 || echo closed") == "closed" and remedy in servers.page("docs/outside.md"), remedy
+    assert n1.run("docker exec www timeout 2 wget -qO- 192.0.2.3 || echo closed") == "closed" and remedy in servers.page("docs/hosts.md"), remedy
     n1.run(remedy)
     check(f"status has the lines for {name}", serves(outside, "192.0.2.1:8080") and fetches("docker exec www", "192.0.2.3"))
     wait_for(lambda: not firewall_remedy(), 10, "the end of the alarm")
