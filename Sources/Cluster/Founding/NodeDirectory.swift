@@ -36,6 +36,8 @@ package struct NodeDirectory: Sendable {
         package var renumbering: [String: HostAddresses]?
         /// The node's addresses that the host has had on an interface. The others are those of a NAT.
         package var localAddresses: [String]?
+        /// The MACs of the host's NICs. A clone of the disk finds others.
+        package var hardwareAddresses: [String]?
         package var encryptedZones: EncryptedZones?
 
         package var id: NodeID { NodeID(UInt64(node, radix: 16) ?? 0) }

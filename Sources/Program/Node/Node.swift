@@ -114,6 +114,9 @@ package final class Node: Sendable {
             CertificateService(replica: replica, rpc: rpc, certificates: certificates, clocks: clocks, server: server),
             CARotationController(
                 replica: replica, rpc: rpc, isClockSettled: { clocks.isSettled }, ownReadiness: certificates.readiness),
+            AddressFollower(
+                replica: replica, rpc: rpc, file: identityFile, hostThread: hostThread,
+                isEnabled: configuration.followsAddress, restart: { context.onRestart.closure?() }),
             CaptureController(captures: agent.captures, runtime: runtime),
             DigestController(name: name, replica: replica, rpc: rpc) {
                 try await replica.status().digests.map { ($0.index, $0.digest.description) }
@@ -135,7 +138,8 @@ package final class Node: Sendable {
     }
 
     /// Calls `body` if the node has to be stopped and started again, with ``NodeConfiguration/outdatedStart``.
-    package func onOutdatedStart(_ body: @escaping @Sendable (OutdatedStart) -> Void) {
+    package func onRestart(_ body: @escaping @Sendable (OutdatedStart?) -> Void) {
+        context.onRestart.set { body(nil) }
         context.replica.onOutdatedStart(body)
     }
 

@@ -24,6 +24,8 @@ package struct NodeConfiguration: Sendable {
     package var threads = 1
     /// Whether the userspace engine leaves it to the kernel or the card to split large segments (`UDP_SEGMENT`).
     package var joinsSegments = true
+    /// Whether the node moves to its host's new address by itself.
+    package var followsAddress = true
     /// Routing of the host's own addresses; `nil` if the node doesn't run a routing daemon for them.
     package var underlay: UnderlayPlan?
     /// Lifetime of the certificates that this node signs, seconds.

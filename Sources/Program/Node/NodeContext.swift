@@ -33,6 +33,7 @@ final class NodeContext: Sendable {
     let runtime: ControllerRuntime
     /// Gets the DNS and metadata requests that other servers have to answer, on packet threads.
     let onForward = Hook<@Sendable (ForwardedQuestion) -> Void>()
+    let onRestart = Hook<@Sendable () -> Void>()
     /// Monotonic nanoseconds.
     let started = monotonicNanoseconds()
     /// For tasks that call the kernel or wait for the agent's lock. Jobs must not wait for disks or other programs.

@@ -36,6 +36,10 @@ struct NodeCommand: AsyncParsableCommand {
             "File that configures the routing of this host's own address. Default: underlay.yaml in the directory, if it exists."
     )
     var underlay: String?
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Whether the cluster follows this host to a new address, as after a new DHCP lease.")
+    var followAddress = true
     @Option(help: "Lowest level that is logged. selvage log-level changes it while the node runs.")
     var logLevel = LogLevel.info
     @Option(help: "Format of the log on standard output.")
@@ -65,6 +69,7 @@ struct NodeCommand: AsyncParsableCommand {
     private func serve(_ service: ServiceManager) async throws {
         var configuration = NodeConfiguration(directory: NodeDirectory(data), socket: socket)
         configuration.datapath = datapath
+        configuration.followsAddress = followAddress
         configuration.threads = threads
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds
@@ -84,18 +89,23 @@ struct NodeCommand: AsyncParsableCommand {
         let signals = try SerialThread("sel-signals")
         raiseOpenFiles()
         let node = try Node(configuration)
-        let (ends, end) = AsyncStream.makeStream(of: OutdatedStart?.self)
-        node.onOutdatedStart { end.yield($0) }
+        let (ends, end) = AsyncStream.makeStream(of: StopReason.self)
+        node.onRestart { end.yield(.restart($0)) }
         try await node.start()
         Log.node.info("node \(node.name) is ready", metadata: ["version": "\(Founding.version)"])
         service.notify("READY=1\nSTATUS=node \(node.name) forwards")
-        let signal = EndSignal(on: signals) { end.yield(nil) }
-        let outdated = await ends.first { _ in true } ?? nil
-        if outdated == nil { service.notify("STOPPING=1") }
+        let signal = EndSignal(on: signals) { end.yield(.signal) }
+        let ending = await ends.first { _ in true } ?? .signal
+        if case .signal = ending { service.notify("STOPPING=1") }
         Log.node.info("stopping")
         await node.stop()
-        if let outdated, !signal.hasCome { try startAgain(after: outdated) }
+        if case .restart(let outdated) = ending, !signal.hasCome { try startAgain(after: outdated) }
     }
+}
+
+private enum StopReason {
+    case signal
+    case restart(OutdatedStart?)
 }
 
 extension LogFormat: ExpressibleByArgument {}
@@ -128,8 +138,8 @@ private final class EndSignal: Sendable {
 private let outdatedStartVariable = "SELVAGE_OUTDATED_START"
 
 /// Runs the program again in this process, so that no service manager is needed.
-private func startAgain(after outdated: OutdatedStart) throws {
-    setenv(outdatedStartVariable, outdated.refusal, 1)
+private func startAgain(after outdated: OutdatedStart?) throws {
+    if let outdated { setenv(outdatedStartVariable, outdated.refusal, 1) }
     var arguments = CommandLine.arguments.map { strdup($0) } + [nil]
     // The new program inherits the signal mask of this thread, and Swift's pool blocks signals.
     var none = sigset_t()

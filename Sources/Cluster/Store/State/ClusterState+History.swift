@@ -98,7 +98,8 @@ extension ClusterState {
         case .deleteToken(let id): return .init(kind: "token", name: id, text: "deleted")
         case .join(_, _, let node, _), .putNode(let node):
             let old = change.before?.nodes[node.id]?.peerAddress
-            return old == node.peerAddress
+            // A renumbering first gives each node a placeholder address.
+            return old == node.peerAddress || node.peerAddress.hasSuffix(".invalid:1")
                 ? nil
                 : .init(
                     kind: "node", name: node.name, text: "\(old == nil ? "joined at" : "moved to") \(node.peerAddress)")

@@ -66,7 +66,7 @@ final class InboundPeer: ChannelInboundHandler {
     private func welcome(refusal: String?) {
         guard let context else { return }
         var buffer = context.channel.allocator.buffer(capacity: 256)
-        PeerFrame.welcome(.init(refusal: refusal ?? "", run: transport.run)).encode(into: &buffer)
+        PeerFrame.welcome(.init(refusal: refusal ?? "", run: transport.run, source: source)).encode(into: &buffer)
         context.writeAndFlush(NIOAny(buffer), promise: nil)
         if let refusal { return end(context, refusal) }
         isKnown = true

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import NIOCore
 import Synchronization
+import Wire
 
 /// The addresses at which other nodes are tried.
 ///
@@ -41,6 +43,33 @@ extension Replica {
         transport.moved.withLock { $0[node.id] } ?? splitAddress(node.peerAddress)
     }
 
+    /// The addresses that other nodes see this one connect from. Nodes that refuse it don't count.
+    package func observedAddresses() async throws -> Set<IPAddress> {
+        try await loop.submit { [self] in
+            Set(transport.links.values.flatMap(\.observedSources).compactMap(IPAddress.init(source:)))
+        }.get()
+    }
+
+    /// The nodes that are connected to this one but can't be reached themselves, with their source addresses.
+    package func unreachableCallers() async throws -> [NodeID: IPAddress] {
+        try await loop.submit { [self] in
+            transport.links.compactMapValues {
+                $0.failure == nil ? nil : transport.listener.source(of: $0.id).flatMap(IPAddress.init(source:))
+            }
+        }.get()
+    }
+
+    /// Reconnects, and has the other nodes try this node at another `address:port`. Nothing is stored.
+    package func advertise(_ address: String) { loop.execute { [self] in transport.advertise(address) } }
+
     /// The nodes that have connected with another address than their record has.
     package var movedNodes: Set<NodeID> { transport.moved.withLock { Set($0.keys) } }
+}
+
+extension IPAddress {
+    /// Reads the source of a connection. A socket for both families reports IPv4 addresses as mapped ones (RFC 4291 section 2.5.5.2).
+    package init?(source text: String) {
+        let mapped = "::ffff:"
+        self.init(text.hasPrefix(mapped) && text.contains(".") ? String(text.dropFirst(mapped.count)) : text)
+    }
 }

@@ -60,6 +60,8 @@ enum PeerFrame: Sendable {
         var refusal: String
         /// The random number of the answering node's run; 0 from versions before 0.4.
         var run: UInt64 = 0
+        /// The address that the connection came from; empty from versions before 0.5.
+        var source = ""
     }
 
     func encode(into buffer: inout ByteBuffer) {
@@ -82,6 +84,7 @@ enum PeerFrame: Sendable {
             out.number(UInt8(2))
             out.text(welcome.refusal)
             out.number(welcome.run)
+            out.text(welcome.source)
         case .message(let bytes):
             out.number(UInt8(3))
             out.raw(bytes)
@@ -134,7 +137,10 @@ enum PeerFrame: Sendable {
             // A later version may add fields.
             return
         case 2:
-            self = .welcome(Welcome(refusal: try reader.text(), run: reader.isAtEnd ? 0 : try reader.number()))
+            self = .welcome(
+                Welcome(
+                    refusal: try reader.text(), run: reader.isAtEnd ? 0 : try reader.number(),
+                    source: reader.isAtEnd ? "" : try reader.text()))
             return
         case 3: self = .message(try reader.raw(reader.left))
         case 4: self = .proposal(number: try reader.number(), try reader.raw(reader.left))

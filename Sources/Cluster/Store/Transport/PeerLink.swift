@@ -25,6 +25,8 @@ final class PeerLink {
         var validity: CertificateValidity?
         /// The run that answered, once the lane is ready.
         var run: UInt64 = 0
+        /// See ``PeerFrame/Welcome/source``.
+        var source = ""
         var isReady = false
         var isConnecting = false
         /// Whether it waits in the ``HandshakeQueue``.
@@ -51,6 +53,9 @@ final class PeerLink {
 
     /// Whether all lanes that are open or opening lead to this address.
     func uses(only host: String) -> Bool { lanes.allSatisfy { !$0.isReady && !$0.isConnecting || $0.host == host } }
+
+    /// The addresses that the other node sees the open connections come from.
+    var observedSources: [String] { lanes.filter { $0.isReady }.map { $0.source } }
 
     /// The run that answers at the node's address: `nil` without a connection, 0 if its version doesn't tell.
     var resident: UInt64? { isConnected ? lanes[0].run : nil }
@@ -154,12 +159,14 @@ final class PeerLink {
     }
 
     /// The other node accepted this one.
-    fileprivate func welcomed(_ index: Int, _ generation: Int, _ validity: CertificateValidity?, run: UInt64) {
+    fileprivate func welcomed(
+        _ index: Int, _ generation: Int, _ validity: CertificateValidity?, _ welcome: PeerFrame.Welcome
+    ) {
         guard lanes[index].generation == generation, let channel = lanes[index].channel else { return }
         lanes[index].isConnecting = false
         lanes[index].isReady = true
         lanes[index].validity = validity
-        lanes[index].run = run
+        (lanes[index].run, lanes[index].source) = (welcome.run, welcome.source)
         lanes[index].failures = 0
         failure = nil
         logged = []
@@ -325,7 +332,7 @@ private final class LinkHandler: ChannelInboundHandler {
         // This frame may arrive before `connect` has completed and set the channel.
         let bound = NIOLoopBound(link, eventLoop: context.eventLoop)
         context.eventLoop.execute { [index, generation, validity] in
-            bound.value.welcomed(index, generation, validity, run: welcome.run)
+            bound.value.welcomed(index, generation, validity, welcome)
         }
     }
 

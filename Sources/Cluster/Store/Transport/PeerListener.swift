@@ -26,6 +26,8 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
 
     init(_ transport: PeerTransport) { self.transport = transport }
 
+    func source(of id: NodeID) -> String? { inbound.values.first { $0.isKnown && $0.hello?.from == id }?.source }
+
     func program(of id: NodeID) -> String? { ledgers[id]?.admitted?.program }
 
     func listen(host: String, port: Int) -> EventLoopFuture<any Channel> {

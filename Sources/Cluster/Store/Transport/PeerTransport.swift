@@ -141,6 +141,15 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         if before.count != new.count || new.contains(where: { before[$0.key] ?? ("", 0) != $0.value }) { onStart?() }
     }
 
+    /// See ``Replica/advertise(_:)``.
+    func advertise(_ address: String) {
+        ownAddress = address
+        for (id, link) in exchange(&links, with: [:]) {
+            link.close()
+            callBack(id)
+        }
+    }
+
     /// See ``Replica/closeOutdatedConnections()``.
     func closeOutdated() {
         listener.closeOutdated()

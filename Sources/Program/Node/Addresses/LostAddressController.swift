@@ -76,7 +76,8 @@ struct LostAddressController: NodeService, Reconciler {
         replica.alarms.raise(
             Alarm(
                 .address, "\(name) no longer has its address \(gone.map(\.description).joined(separator: " and "))",
-                remedy: "put it back; or stop the node and run selvage cluster renumber "
+                remedy:
+                    "unless the cluster follows the host within 30 s, put it back; or stop the node and run selvage cluster renumber "
                     + "\(arguments.joined(separator: " ")), with all hosts that got other addresses"))
     }
 }

@@ -130,7 +130,8 @@ struct RenumberingController: NodeService {
                 raise(
                     "\(collision.address) is the address of \(collision.holder)",
                     remedy: "stop the node on either host, and run selvage cluster renumber with both hosts' addresses")
-            } else {
+            } else if lists[name].map({ $0 == file.current.changes }) ?? !isPending {
+                // Otherwise the ``AddressFollower`` has moved the node meanwhile.
                 settle()
             }
             if plan.blocked.isEmpty { return }

@@ -103,7 +103,7 @@ final class BoundaryService: NodeService {
     private func update() {
         let state = replica.state
         let nodes = forwardingNodes(state)
-        let sources = replica.sources.compactMapValues(Self.address)
+        let sources = replica.sources.compactMapValues(IPAddress.init(source:))
         let tunnels = Dictionary(grouping: agent.tunnels(), by: \.host)
         let sightings = nodes.map { node in
             TranslatedSources.Sighting(
@@ -137,12 +137,6 @@ final class BoundaryService: NodeService {
         view.own = Set([identity.peerAddress, identity.apiAddress].compactMap(address))
         view.peers = Set(others.compactMap(address) + (configuration.underlay?.peers.map(\.address) ?? []))
         return view
-    }
-
-    /// Reads the source of a connection. A socket for both families reports IPv4 addresses as mapped ones (RFC 4291 section 2.5.5.2).
-    private static func address(_ text: String) -> IPAddress? {
-        let mapped = "::ffff:"
-        return IPAddress(text.hasPrefix(mapped) && text.contains(".") ? String(text.dropFirst(mapped.count)) : text)
     }
 
     private func store(_ progress: inout Progress) {

@@ -14,6 +14,9 @@ package struct PathAlarms {
     /// The ports for encrypted tunnels, of both hosts.
     package var encryptedPorts: Set<UInt16> = []
 
+    /// Set if the node connects from another address than its recorded one, and doesn't reply at that.
+    package var moved: (from: IPAddress, to: IPAddress)?
+
     /// Time for which a tunnel is down before the alarm. By then it is known whether the host's node still answers.
     private static let downSeconds = 3.0
     /// Time for which a node may stop without an alarm, as for a restart.
@@ -53,6 +56,13 @@ package struct PathAlarms {
             return Alarm(
                 .tunnels, about: host, "\(down), and another one carries all",
                 remedy: "check the cards, cables and switches between \(tunnel.local) and \(tunnel.remote)")
+        }
+        if let moved {
+            return Alarm(
+                .tunnels, about: host, "\(down): \(host) connects from \(moved.to), not \(moved.from)",
+                remedy:
+                    "see selvage status on \(host); if it has moved, stop its node and run selvage cluster renumber \(host)=\(moved.to) there"
+            )
         }
         if tunnel.state == .unknown {
             return Alarm(

@@ -8,6 +8,7 @@ import Gossip
 import Linux
 import Store
 import Topology
+import Wire
 
 /// Raises and ends the alarms about tunnels and datagrams, see ``PathAlarms``.
 struct TunnelAlarmController: NodeService {
@@ -21,7 +22,7 @@ struct TunnelAlarmController: NodeService {
         [Controller("tunnel-alarms", every: .seconds(1), reconcile).with(initialDelay: .seconds(1))]
     }
 
-    private func reconcile(_: inout Pass) {
+    private func reconcile(_: inout Pass) async throws {
         let state = replica.state
         let tunnels = Dictionary(grouping: agent.tunnels(), by: \.host)
         let streams = flowState.stream.statuses(now: monotonicNanoseconds())
@@ -29,8 +30,11 @@ struct TunnelAlarmController: NodeService {
         let raised = Set(replica.alarms.all.filter { $0.kind == .tunnels }.map(\.subject))
         // Their own alarm names the cause.
         let keyless = Set(replica.alarms.all.filter { $0.kind == .keys }.map(\.subject))
+        let hasMoved = replica.alarms.all.contains { $0.kind == .address }
         let ownPort = splitAddress(peerAddress)?.port ?? 0
         let hasSecret = flowState.hasActiveSecret
+        let callers =
+            tunnels.values.joined().allSatisfy { $0.state == .up } ? [:] : try await replica.unreachableCallers()
         var ofTunnels: [Alarm?] = []
         var ofDatagrams: [Alarm?] = []
         for host in Set(tunnels.keys).union(nodes.keys).sorted() where host != agent.host {
@@ -43,7 +47,12 @@ struct TunnelAlarmController: NodeService {
                 alarms.tunnels[index].remote = keys.destination(for: tunnel.remote)
             }
             alarms.encryptedPorts = Set([agent.encryptedPort, node?.encryptedPort].compactMap(\.self))
-            if !keyless.contains(host) || alarms.stream?.isAnswering != true {
+            if let node, let new = callers[node.id],
+                let old = splitAddress(node.peerAddress).flatMap({ IPAddress($0.host) }), old != new
+            {
+                alarms.moved = (old, new)
+            }
+            if alarms.moved != nil || !keyless.contains(host) && !hasMoved || alarms.stream?.isAnswering != true {
                 ofTunnels.append(alarms.tunnelAlarm(isRaised: raised.contains(host)))
             }
             guard let address = node.flatMap({ splitAddress($0.peerAddress) }) else { continue }
