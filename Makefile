@@ -31,7 +31,7 @@ PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS
 	--verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 --junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml \
 	$(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
-SUITES = lint unit sim compatibility cluster examples console encryption mishaps package floors kernel harness
+SUITES = lint unit sim compatibility cluster hosts examples console encryption mishaps package floors kernel harness
 LONG_SUITES = upgrade operation integrations guests fuzz races
 
 .PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb install uninstall clean need-root

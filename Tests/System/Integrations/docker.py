@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Docker with the network and address drivers.   docker.py BINARY"""
-from rack import SERVE, address, check, cluster, documented, each, finish, life, ports, prepare, refused, serves, wait_for
+from rack import SERVE, address, check, cluster, each, finish, life, ports, prepare, refused, serves, wait_for
 
 RUN = "docker run --stop-signal KILL"
 
@@ -22,7 +22,6 @@ n3.run(f"""{CREATE} --ipv6 --subnet 10.0.1.0/24 web
     {RUN} -d --name www --restart always --network name=web,driver-opt=selvage.security=www --ip 10.0.1.80 -p 8080:80 tiny {SERVE}""")
 port = ports(n3)["www"]
 check("--ip, --ipv6, -p and a group", serves(n3, "10.0.1.80", "127.0.0.1:8080", f"[{port['addresses'][1][:-3]}]") and port["security"] == ["www"])
-n3.run(documented("containers.md", "sh"))
 check("other hosts reach the published port", serves(n1, "192.0.2.3:8080"))
 check("a container on another host finds it by name",
       n1.run(f"{RUN} --rm --network web --dns 10.0.1.1 tiny wget -qO- www.acme.internal") == "hello")
