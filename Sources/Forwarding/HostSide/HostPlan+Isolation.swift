@@ -6,7 +6,8 @@ import Wire
 
 /// A host that forwards only for the node's sake must not become a router between its networks.
 extension HostPlan {
-    /// The default bridges of container runtimes and libvirt, whose guests must not wait for the node when they start.
+    /// The default bridges of container runtimes and libvirt. These programs enable forwarding themselves, but may start while
+    /// no node runs that would notice it.
     private static let runtimeBridges = [
         "docker0", "virbr0", "podman0", "cni0", "cni-podman0", "lxcbr0", "lxdbr0", "incusbr0",
     ]
@@ -30,10 +31,11 @@ extension HostPlan {
     private mutating func isolate(_ family: AddressFamily, isStrict: Bool) {
         let chain = "isolate_\(family)"
         append("forward", "meta nfproto \(family) meta pkttype host goto \(chain)")
-        for match in isStrict ? Self.runtimeBridges.map({ "oifname \"\($0)\" " }) : [""] {
+        let bridges = Self.runtimeBridges.filter { !isStrict || state.link($0) == nil }
+        for match in isStrict ? bridges.map({ "oifname \"\($0)\" " }) : [""] {
             append(chain, match + "ct direction reply accept", match + "ct status dnat accept")
         }
-        for name in Self.runtimeBridges { append(chain, "iifname \"\(name)\" accept") }
+        for name in bridges { append(chain, "iifname \"\(name)\" accept") }
         let exits = Set(state.exits.values.joined())
         let members = Dictionary(grouping: state.links.filter(\.isNIC), by: \.master)
         for link in state.links where isStrict || link.isNIC || exits.contains(link.name) || members[link.index] != nil

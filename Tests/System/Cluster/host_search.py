@@ -62,7 +62,7 @@ def probe(site):
 
 
 def violations(site, twin, published):
-    """The connections that break rule 1, and those that break rule 2."""
+    """The connections that break rule 1, those that break rule 2, and whether the workload lacks any egress."""
     seen, expected = ({key: reply.result() for key, reply in started.items()} for started in [probe(site), probe(twin)])
     changed, blocked = [], []
     for key, reply in seen.items():
@@ -78,19 +78,20 @@ def violations(site, twin, published):
             changed.append((key, reply, expected.get(key)))
     if not all(expected["host", own, 80, TCP] for own in ROUTER.values()):
         changed.append("the twin doesn't reach its own LAN")
-    return changed, blocked
+    return changed, blocked, not all(seen["workload", own, 80, TCP] for own in FAR.values())
 
 
 def judge(site, twin, published):
     applied, deadline = set(), time.monotonic() + SECONDS
     while True:
         is_late = time.monotonic() > deadline
-        changed, blocked = violations(site, twin, published)
+        changed, blocked, is_cut_off = violations(site, twin, published)
         alarms = site.alarms()
         if not (changed or blocked or alarms):
             return
         alarm = next((alarm for alarm in alarms if alarm["remedy"] not in applied), None)
-        if blocked and alarm:
+        # An alarm is right too if the programs have cut off the host itself, as firewalld does beside wg-quick in IPv6.
+        if alarm and (blocked or is_cut_off):
             print(f"        {alarm['cause']}\n        $ {alarm['remedy']}", flush=True)
             applied.add(alarm["remedy"])
             # Remedies that change a setting of the whole host say so. All others must leave the rest of the host as it is.
