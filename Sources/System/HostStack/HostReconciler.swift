@@ -22,8 +22,7 @@ package struct HostReconciler: Sendable {
     private var rules: RuleInstaller
     private var flushGuard = FlushGuard()
     private var docker = DockerForwarding()
-    /// The node's routing rules as the last survey found them, and as the last round left them.
-    private var routingRules: (found: [RoutingRule], written: [RoutingRule]) = ([], [])
+    private var routingRules = RoutingRuleWriter()
     private var settings: HostSettings
     /// The network whose rules are in force; `nil` at the start, and while they are damaged.
     private var installed: HostNetwork?
@@ -64,8 +63,7 @@ package struct HostReconciler: Sendable {
         let isLinkDown = !Set(up.map(\.index)).isSuperset(of: (defaults ?? []).flatMap(\.links))
         if routeChanges?.hasChanged() == true || isLinkDown { defaults = nil }
         defaults = try defaults ?? route.defaultRoutes()
-        let all = try route.rules()
-        (routingRules.found, state.routingRules) = (all.filter(\.isOwn), all.filter { !$0.isOwn })
+        state.routingRules = try routingRules.read(route).others
         state.findExits(route, defaults: defaults ?? [])
         for family in [AddressFamily.ipv4, .ipv6] { state.forwarding[family] = settings.owner(family) }
         state.nonForwardingExits = settings.nonForwardingExits(state)
@@ -97,7 +95,7 @@ package struct HostReconciler: Sendable {
                 outcome.reports.append(report)
             }
             installed = network
-            if let report = try writeRoutingRules(network.routingRules, route) { outcome.reports.append(report) }
+            if let report = try routingRules.write(network.routingRules, route) { outcome.reports.append(report) }
             try settings.apply(network, state, route)
             if forwarded.contains(where: { state.forwarding[$0] == nil && settings.owner($0) != nil }) {
                 outcome.reports.append(
@@ -124,23 +122,6 @@ package struct HostReconciler: Sendable {
         let unwanted = present.filter { kept[$0] == nil || kept[$0] != state.peer(of: $0)?.name }
         for bound in unwanted { try route.remove(bound) }
         return !unwanted.isEmpty
-    }
-
-    /// Adds before it removes, so that moving a rule loses no packet. Returns a report if that repaired damage.
-    private mutating func writeRoutingRules(_ wanted: [RoutingRule], _ route: RouteNetlink) throws -> HostReport? {
-        let (found, before) = (Set(routingRules.found), exchange(&routingRules.written, with: []))
-        if found != Set(wanted) {
-            for rule in wanted where !found.contains(rule) { try route.add(rule) }
-            for rule in found.subtracting(wanted) { try route.remove(rule) }
-            guard Set(try route.rules().filter(\.isOwn)) == Set(wanted) else {
-                throw HostTool.Failure(description: "another program keeps changing the node's routing rules")
-            }
-        }
-        routingRules.written = wanted
-        return found.isSuperset(of: before)
-            ? nil
-            : HostReport(
-                .links, "another program removed the routing rules for \(EgressID.prefix)*: they were restored")
     }
 
     /// A new egress link may have the number of another tenant's earlier one.
