@@ -56,7 +56,7 @@ import Wire
             index: 7, name: HostInterface.name(outsideOf: DevicePath(tenant: "t", name: "second")))
         bound.lower = 8
         state.links = [bound, RouteNetlink.Link(index: 8, name: "sel-way1")]
-        #expect(plan.network.pairs.map(\.name) == ["sel-way2", "sel-way1"])
+        #expect(plan.network.pairs.map(\.name) == ["sel-way2", "sel-way1", HostProbe.peerLink])
     }
 
     @Test mutating func `a large map is written once`() throws {
