@@ -110,6 +110,7 @@ others 3
 
 # A provider without BFD is told that an uplink ends, by a change or with its node. It would send there until the hold time is over, or
 # for as long as a restart may take.
+quietly at isp1 vtysh --vty_socket /run/selvage-labs/$lab/outside/isp1 -c configure -c 'router bgp' -c 'no neighbor 100.64.1.2 bfd' || fail vtysh
 change '/h1-isp1: {/s/bfd: \["'"$bfd"'", "3"\]/bfd: ["false"]/'
 told '^100.64.1.1 *65100 *established *[0-9]* s *[0-9]* *[0-9]* *1 *- ' "the session is not there without BFD"
 sends() { quietly at isp1 ip route show 203.0.113.0/24; grep -q 'via 100.64.1.2 ' "$work/out"; }
