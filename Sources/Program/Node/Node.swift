@@ -9,6 +9,7 @@ import Encryption
 import Endpoints
 import Founding
 import Gateway
+import Glibc
 import HostSide
 import HostStack
 import Linux
@@ -176,6 +177,10 @@ package final class Node: Sendable {
         _ = try KernelDatapath.removeRemains(of: KernelDatapath.standardName)
         var boundary = try HostBoundary(file: directory.interfacesFile)
         boundary.releaseAll()
+        // The flush guard ends by itself within a second, now that its links are gone.
+        for holder in RunningProcess.all where holder.command.last == FlushGuard.subcommand {
+            for _ in 0..<300 where holder.shares("net") { usleep(10_000) }
+        }
     }
 
     /// Stops the node. Its flows go on forwarding.
