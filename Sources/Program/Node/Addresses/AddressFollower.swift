@@ -39,16 +39,16 @@ struct AddressFollower: NodeService, Reconciler {
         let observed = try await replica.observedAddresses()
         if fallbacks != nil, observed.isSubset(of: [old]) { return settle() }
         let (move, macs, elsewhere) = try await survey(old: old, observed: observed)
+        // Replies may also come by another tunnel zone.
+        let isGone = !move.isLocal(old) && file.current.localAddresses?.contains(old.description) == true
         // A clone may have the address too, so other NICs count only once the cluster has replied.
-        if fallbacks == nil,
+        if fallbacks == nil, !isGone,
             await move.isLocal(old) && file.current.hardwareAddresses ?? macs == macs ? true : isReachable()
         {
             file.edit { $0.hardwareAddresses = macs }
             fallbacks = elsewhere
             return
         }
-        // Replies may also come by another tunnel zone.
-        let isGone = !move.isLocal(old) && file.current.localAddresses?.contains(old.description) == true
         guard let new = move.candidates.randomElement(), await isGone ? true : !isReachable() else { return settle() }
         let since = silentSince ?? monotonicNanoseconds()
         silentSince = since
