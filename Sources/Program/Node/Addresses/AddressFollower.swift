@@ -42,8 +42,9 @@ struct AddressFollower: NodeService, Reconciler {
         // Replies may also come by another tunnel zone.
         let isGone = !move.isLocal(old) && file.current.localAddresses?.contains(old.description) == true
         // A clone may have the address too, so other NICs count only once the cluster has replied.
+        let isHome = move.isLocal(old) || replica.epoch == 1
         if fallbacks == nil, !isGone,
-            await move.isLocal(old) && file.current.hardwareAddresses ?? macs == macs ? true : isReachable()
+            await isHome && file.current.hardwareAddresses ?? macs == macs ? true : isReachable()
         {
             file.edit { $0.hardwareAddresses = macs }
             fallbacks = elsewhere
