@@ -83,6 +83,8 @@ n2.run("docker network disconnect ahead moving")
 check("and back", serves(outside, "192.0.2.2:3000"))
 n2.run("docker network rm ahead; selvage attach shop/front")
 refused("on an attached host a network needs --subnet", "--subnet 10.0.1.0/24", 1, lambda: n2.run(f"{CREATE} front", timeout=20))
+n2.run(f"{CREATE} --subnet 10.0.1.0/24 front; {RUN} -p 3001:80 nginx:alpine")
+check("a port passes Docker's firewall by the attachment", "FORWARD DROP" in n2.run("iptables -S FORWARD") and serves(outside, "192.0.2.2:3001"))
 
 n1.run(f"{RUN} --name www -p 8080:80 nginx:alpine")
 
