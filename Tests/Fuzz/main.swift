@@ -12,7 +12,6 @@ import Wire
 
 @testable import Agent
 @testable import Datapath
-@testable import HostStack
 @testable import Names
 @testable import Netlink
 @testable import Reachability
