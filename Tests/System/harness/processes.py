@@ -40,7 +40,7 @@ def run(*command, **environment):
         output = Path(path).read_text(errors="replace")
         lines = output.splitlines()
         earlier_failures = [line for line in lines[:-SHOWN_LINES] if "FAILED" in line or "✘" in line]
-        print(f"$ {title}", *earlier_failures[:SHOWN_LINES], *lines[-SHOWN_LINES:], sep="\n")
+        print(f"$ {title}", *lines[-SHOWN_LINES:], *(f"earlier: {line[:300]}" for line in earlier_failures[:SHOWN_LINES // 2]), sep="\n")
     if process.returncode:
         pytest.fail(f"exit status {process.returncode}: {title}", pytrace=False)
     return output

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import Encryption
+import Glibc
 import Wire
 
 /// Reads bursts of frames for a worker, into buffers of its own. The kernel writes frames of packet sockets into a ring, in the
@@ -16,6 +17,9 @@ final class Receiver {
     /// Frames read from the queue because they are too large for a slot: the index of the next one, and their number.
     private var nextQueued = 0
     private var queuedCount = 0
+    /// Consecutive reads that found a ring empty, by socket.
+    private var emptyWakeUps: [Int32: Int] = [:]
+    private static let maxEmptyWakeUps = 100_000
     private var joiner = SegmentJoiner()
     /// The sources whose tunnel packets count.
     var sources = SourceCheck(nil)
@@ -75,16 +79,28 @@ final class Receiver {
         guard let ring = port.ring else { return 0 }
         let count = Int(cl_ring_peek(ring, slots, UInt32(UserspaceLimits.burst)))
         if count == 0 {
-            // The socket was readable for another reason: an error of the interface, or a frame without a slot. Empty the queue, or
-            // it would keep waking the thread.
-            _ = readQueue(port.descriptor, upTo: UserspaceLimits.burst, isPacket: true)
+            clearWakeUp(of: port.descriptor)
             return 0
         }
+        if !emptyWakeUps.isEmpty { emptyWakeUps[port.descriptor] = nil }
         var queued = 0
         for index in 0..<count where slots[index].is_queued != 0 { queued += 1 }
         nextQueued = 0
         queuedCount = queued == 0 ? 0 : readQueue(port.descriptor, upTo: queued, isPacket: true)
         return count
+    }
+
+    /// Removes the reason why a socket with an empty ring may be readable: an interface error, or a queued frame without a slot.
+    ///
+    /// The kernel queues a large frame just before it fills the slot. Discarding that frame would also reorder the following ones,
+    /// so the queue is emptied only after the slot has failed to appear for a long time.
+    private func clearWakeUp(of descriptor: Int32) {
+        var (error, length) = (Int32(0), socklen_t(MemoryLayout<Int32>.size))
+        getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &error, &length)
+        emptyWakeUps[descriptor, default: 0] += 1
+        guard emptyWakeUps[descriptor] == Self.maxEmptyWakeUps else { return }
+        emptyWakeUps[descriptor] = nil
+        _ = readQueue(descriptor, upTo: UserspaceLimits.burst, isPacket: true)
     }
 
     /// Whether a ring has no frames.
