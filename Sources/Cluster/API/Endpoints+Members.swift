@@ -14,7 +14,8 @@ struct MemberEndpoints {
     private static let view = Schema.named(
         "MemberView",
         [
-            .init("member", Form<PoolMember>.record().schema, required: true, "The member, as the pool has it."),
+            .init("member", Form<PoolMember>.record().schema, required: true, "The member, with its current address."),
+            .init("workload", .name(3), "The port that a selector of the pool has found."),
             .init(
                 "views",
                 .array(

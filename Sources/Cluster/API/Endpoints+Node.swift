@@ -9,6 +9,7 @@ import Log
 import NIOCore
 import Store
 import Topology
+import Wire
 
 /// Endpoints for a single node: health, metrics and diagnostics.
 struct NodeEndpoints {
@@ -138,7 +139,8 @@ struct NodeEndpoints {
         endpoint.answers[0].schema = TraceAnswer.schema
         endpoint.handle = { [node] call in
             let topology = node.replica.state.topology
-            let sender = try call.port(in: topology)
+            let isOutside = topology.routers(outside: try call.required("port"), of: call.caller.tenant) != nil
+            let sender = isOutside ? nil : try call.port(in: topology)
             let packet = try TraceNames(topology: topology, agent: node.reports.agent, tenant: call.caller.tenant)
                 .resolve(try call.required("packet"), from: sender)
             // Simulate on the port's host. If the host is unknown, this node answers and reports the reason.
@@ -158,8 +160,25 @@ struct NodeEndpoints {
                 ).limited(
                     to: call.caller.tenant)
             }
-            var answer = try await ask(
-                "\(sender.path)", packet, host: call.caller.tenant == nil ? call.query["host"] : nil)
+            let host = call.caller.tenant == nil ? call.query["host"] : nil
+            func askOwnerOfDestination() async throws -> TraceAnswer {
+                guard host == nil, let address = try? PacketDescription(parsing: packet).destination else {
+                    return try await ask(Tracer.outside, packet, host: host)
+                }
+                if let owner = topology.hosts.values.first(where: { $0.tunnelAddresses.values.contains(address) }) {
+                    return try await ask(Tracer.outside, packet, host: owner.name)
+                }
+                for name in topology.hosts.keys.sorted() {
+                    if let answer = try? await ask(Tracer.outside, packet, host: name) { return answer }
+                }
+                throw APIError.invalid(
+                    "\(address)", "is no address of a host that answers",
+                    "write a host's address and a port that selvage get published lists")
+            }
+            var answer =
+                if let sender { try await ask("\(sender.path)", packet, host: host) } else {
+                    try await askOwnerOfDestination()
+                }
             // Continue where the packet comes back from a service: at the host of that port.
             var left = answer.detours
             while !left.isEmpty, answer.next.count < NodeEndpoints.mostDetours {

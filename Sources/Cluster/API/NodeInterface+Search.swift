@@ -3,12 +3,16 @@ import Agent
 import Endpoints
 import FlowState
 import FlowTables
+import Reachability
+import Topology
 import Wire
 
 extension NodeInterface {
     package func search<Value: Sendable>(for caller: Caller, _ job: @escaping @Sendable () throws -> Value) async throws
         -> Value
     { try await reports.threads.search(for: caller.role, job) }
+
+    package func forAnalysis(_ topology: Topology) -> Topology { reports.agent.forAnalysis(topology) }
 
     package func openConnections(in zones: Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)] {
         let mostConnections = 200_000
@@ -24,5 +28,14 @@ extension NodeInterface {
         return (translated.map { ($0.zone, $0.original) } + plain.map { ($0.zone, $0.tuple) }).filter {
             !later.contains($0.1)
         }
+    }
+}
+
+extension Agent {
+    /// See `ReplicatedNode.forAnalysis`.
+    package func forAnalysis(_ stored: Topology) -> Topology {
+        var topology = stored.withLeases(leases)
+        topology.assumptions.hidesClients = !isTrackingAllowed
+        return topology
     }
 }

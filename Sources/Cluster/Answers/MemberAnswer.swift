@@ -25,10 +25,13 @@ package struct MemberAnswer: Codable, Sendable, Equatable {
 
     /// The member, as the pool has it.
     package var member: Value
+    /// The port that a selector of the pool has found.
+    package var workload: String?
     /// One per router.
     package var views: [View]
 
-    package init(member: Value, views: [View]) {
+    package init(member: Value, workload: String? = nil, views: [View]) {
+        self.workload = workload
         self.member = member
         self.views = views
     }

@@ -73,3 +73,24 @@ package struct VirtualAnswer: Codable, Sendable {
         self.members = members
     }
 }
+
+/// Ports of hosts that lead to a workload or pool.
+package struct PublishedAnswer: Codable, Sendable {
+    /// Empty: all hosts.
+    package var hosts: [String]
+    /// `nil`: all addresses of these hosts.
+    package var address: String?
+    package var `protocol`: String
+    package var ports: String
+    package var workload: String?
+    package var pool: String?
+    /// The ports there. A pool's members may have their own.
+    package var targets: String
+    /// The router or the container's port that has the setting.
+    package var owner: String
+
+    package init(hosts: [String], address: String?, protocol: String, ports: String, targets: String, owner: String) {
+        (self.hosts, self.address, self.protocol) = (hosts, address, `protocol`)
+        (self.ports, self.targets, self.owner) = (ports, targets, owner)
+    }
+}

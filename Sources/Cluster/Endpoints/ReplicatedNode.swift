@@ -12,6 +12,8 @@ package protocol ReplicatedNode: Sendable {
         -> Value
     /// The open connections of some devices, as their clients began them.
     func openConnections(in zones: Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
+    /// A topology with what an analysis needs of the running cluster: leases, and how hosts publish ports.
+    func forAnalysis(_ topology: Topology) -> Topology
     /// Waits until every node that the leader can reach has applied a revision, including its flows.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
     /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.
@@ -22,4 +24,9 @@ package protocol ReplicatedNode: Sendable {
     ///
     /// - Returns: the hosts that it still waits for at the end, each with the reason.
     func waitForEncryption(until deadline: ContinuousClock.Instant) async -> [String: String]
+}
+
+extension ReplicatedNode {
+    /// For a node that doesn't forward.
+    package func forAnalysis(_ topology: Topology) -> Topology { topology }
 }

@@ -41,18 +41,23 @@ struct ActionBuilder {
     /// The actions and the final mask of a verdict. Outputs to ports that aren't present are left out.
     static func actions(of verdict: borrowing Verdict, _ epoch: Epoch) -> (actions: [Action], mask: FlowMask) {
         guard let first = verdict.headers.first, !verdict.outputs.isEmpty || !verdict.copies.isEmpty else {
-            return (tracking(of: verdict), verdict.mask)
+            return (verdict.tracking?.atSender.map { [.track($0)] } ?? [], verdict.mask)
         }
         var builder = ActionBuilder(first, mask: verdict.mask)
         if case .exterior(let port)? = epoch.ingress(first.key.inPort) {
             builder.priority = UnderlayQueues.priority(of: epoch.queue(of: port))
         }
+        if let step = verdict.tracking?.atSender { builder.track(step) }
         for copy in verdict.copies { builder.add(copy, verdict, epoch) }
         for output in verdict.outputs {
             switch output.destination {
             case .local(let port):
                 guard let number = epoch.number(of: port) else { continue }
                 builder.rewrite(to: verdict.headers[Int(output.header)])
+                if let step = verdict.tracking?.atReceiver {
+                    builder.track(step)
+                    if case .lookUp = step { continue }
+                }
                 if let meter = epoch.meter(of: port, .ingress) {
                     builder.actions.append(.metered(meter, [.output(number)]))
                 } else {
@@ -69,10 +74,9 @@ struct ActionBuilder {
                 builder.actions.append(.output(tunnel.port))
             }
         }
-        if !verdict.tracking.isEmpty { builder.actions = tracking(of: verdict) + builder.actions }
         // Meter what a machine sends on ingress, wherever it goes.
         if case .exterior(let port)? = epoch.ingress(first.key.inPort), let meter = epoch.meter(of: port, .egress),
-            !builder.actions.isEmpty
+            !builder.actions.isEmpty, first.key.trackingPass?.kind ?? .sent == .sent
         {
             builder.actions = [.metered(meter, builder.actions)]
         }
@@ -86,9 +90,13 @@ struct ActionBuilder {
         return (builder.actions, builder.mask)
     }
 
-    private static func tracking(of verdict: borrowing Verdict) -> [Action] {
-        guard !verdict.tracking.isEmpty, let family = verdict.headers.first?.key.ipSource.family else { return [] }
-        return verdict.tracking.map { .track($0.step, $0.zone, family) }
+    private mutating func track(_ step: TrackingStep) {
+        actions.append(.track(step))
+        guard case .commit(let commit) = step, case .destination(let address, let port) = commit.nat else { return }
+        if exchange(&current.key.ipDestination, with: address) != address {
+            current.written.includeDestination(prefix: address.family.width)
+        }
+        if exchange(&current.key.destinationPort, with: port) != port { current.written.include(.destinationPort) }
     }
 
     /// Adds the copy for a mirror. It is left out if its destination can't be reached.

@@ -31,6 +31,22 @@ extension Agent {
             && host(of: member, behind: router, among: lost) == nil
     }
 
+    /// The addresses that DHCP has leased at a port, one of each family at most.
+    package func leases(at port: PortPath) -> [IPAddress] {
+        Transit.families.compactMap { state.leasedAddress(at: .port(port), family: $0) }
+    }
+
+    /// A stored topology with the members that pools' selectors have on this host now. Doesn't block.
+    package func withCurrentMembers(_ stored: Topology) -> Topology {
+        var result = stored
+        let inForce = topology.pools
+        for var pool in stored.pools.values where pool.members.contains(where: { $0.selector != nil }) {
+            pool.members = inForce[pool.path]?.members ?? []
+            result.pools[pool.path] = pool
+        }
+        return result
+    }
+
     /// Ports that belong on this host and aren't bound. Doesn't block.
     package var unboundPorts: Set<PortPath> { published.withLock { $0.unbound } }
 }

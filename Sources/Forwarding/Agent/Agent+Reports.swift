@@ -91,16 +91,14 @@ extension Agent {
     /// - Returns: `nil` if the topology has no such port.
     @available(*, noasync)
     package func trace(_ frame: [UInt8], at path: PortPath) -> Verdict? {
-        let fabric = control.withLock { $0.fabric }
+        let (fabric, scope) = control.withLock { ($0.fabric, $0.tracking.scope) }
         guard let port = fabric.port(path) else { return nil }
-        var simulator = Simulator(fabric: fabric, state: state)
-        simulator.isTracing = true
+        var simulator = Simulator(fabric: fabric, state: state, scope: scope)
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
             let key = FlowKey(parsing: bytes.bytes, layout: &layout)
             let length = layout.networkLength > 0 ? layout.networkLength : max(0, bytes.count - Int(layout.network))
-            simulator.simulate(
-                SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port)
+            simulator.trace(SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port)
         }
         return simulator.verdict
     }

@@ -122,7 +122,9 @@ package final class Agent: Sendable {
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
         collector = datapath.tracker.map { [state] tracker in
-            ConnectionCollector(tracker, state) { announcer.broadcast(.invalidate($0)) }
+            ConnectionCollector(tracker, state) {
+                if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) }
+            }
         }
         prober = PathProber(
             wake: { datapath.wake() },
@@ -152,7 +154,8 @@ package final class Agent: Sendable {
                     broadcast: { announcer.broadcast($0) },
                     logRule: logRule, forwardQuestion: forwardQuestion, bridgeConnections: bridgeConnections,
                     shares: shares,
-                    claims: claims, counted: datapath.sharesFlows ? counted : nil, captures: captures)
+                    claims: claims, counted: datapath.sharesFlows ? counted : nil, captures: captures,
+                    collector: collector)
                 threads.append(thread)
                 return thread
             }
@@ -240,6 +243,7 @@ package final class Agent: Sendable {
     @available(*, noasync)
     package func apply(_ topology: Topology, beforeForwarding: () -> Void = {}) {
         var endings: Set<Ending> = []
+        let before = fabric
         var addresses: Set<RouterAddress> = []
         var news: (difference: TopologyDifference, bound: [PortPath: PortNumber])?
         let adopted = control.withLock { control in
@@ -251,7 +255,6 @@ package final class Agent: Sendable {
             if difference.hosts.contains(host) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
             control.topology = topology
             control.fabric = Fabric(topology, after: control.fabric, difference)
-            tags.formUnion(control.tracking.scope.homes.update(difference))
             tags.formUnion(followUplinks(&control))
             let hasOtherHosts = !control.hasInherited || !difference.hosts.isEmpty
             let hasOtherVitals = hasOtherHosts && surveyHost(&control)
@@ -280,6 +283,7 @@ package final class Agent: Sendable {
             // Only a host with ports has packets to translate.
             findTranslatingRouters(&control, difference)
             let adopted = publish(&control, changed: tags)
+            if !difference.pools.isEmpty || !difference.routers.isEmpty { collector?.requestReview() }
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
                 addresses = control.fabric.addressesToAnnounce(since: old, difference)
@@ -297,7 +301,7 @@ package final class Agent: Sendable {
         let announcements = news.map { containerAnnouncements($0.difference, topology, bound: $0.bound) } ?? []
         if !announcements.isEmpty { announcer.tellFirst(.announceContainers(announcements)) }
         // Only now: by the old topology, packets would begin the same connections again.
-        collector?.end(endings, homes: control.withLock { $0.tracking.scope.homes }, now: monotonicNanoseconds())
+        collector?.end(endings, in: before, now: monotonicNanoseconds())
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }
         awaitRevalidation()

@@ -136,6 +136,7 @@ package final class Epoch: Sendable {
     /// port that moved to another host a moment ago still counts as here.
     func absentPort(of key: FlowKey) -> PortIndex? {
         guard case .tunnel? = ingress(key.inPort),
+            !tracking.isAllowed || !TunnelKeys.isReturned(UInt32(truncatingIfNeeded: key.tunnelID)),
             let port = fabric.boundPort(ofKey: UInt32(truncatingIfNeeded: key.tunnelID) & ~TunnelKeys.sentOn),
             number(of: port) == nil
         else { return nil }

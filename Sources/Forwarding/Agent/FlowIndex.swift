@@ -29,6 +29,9 @@ struct FlowRecord {
     var isQueued = Backlog.ByCause(false)
     /// Whether its simulation took more than ``AgentLimits/freeRuleSteps``.
     var isExpensive = false
+    /// See `Tracking`.
+    var isWide = false
+    var isPermanent = false
     /// The share that counts it; `nil` for flows of tunnels.
     var tenantShare: TenantShare?
 }
@@ -142,6 +145,7 @@ struct FlowIndex: ~Copyable {
             countFlow(sample.inPort, 1)
         }
         records[slot].pointee.isExpensive = isExpensive
+        (records[slot].pointee.isWide, records[slot].pointee.isPermanent) = (false, false)
         records[slot].pointee.drop = drop
         records[slot].pointee.account = account
         linkOwn(slot, own)
@@ -196,6 +200,12 @@ struct FlowIndex: ~Copyable {
     /// Returns whether that changed the flow's mark.
     func setQueued(_ isQueued: Bool, _ id: FlowID, for cause: Backlog.Cause) -> Bool {
         find(id).map { exchange(&records[$0].pointee.isQueued[cause], with: isQueued) != isQueued } ?? false
+    }
+
+    func setKind(of id: FlowID, isWide: Bool, isPermanent: Bool) {
+        if let slot = find(id) {
+            (records[slot].pointee.isWide, records[slot].pointee.isPermanent) = (isWide, isPermanent)
+        }
     }
 
     mutating func trim() {

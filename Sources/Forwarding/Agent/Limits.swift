@@ -12,6 +12,10 @@ package enum AgentLimits {
     package static let idleEndedNanoseconds: UInt64 = 4_000_000_000
     /// The same for a flow that carried a TCP reset.
     package static let idleResetNanoseconds: UInt64 = 1_000_000_000
+    /// Upcalls for tracked connections, a second and at once, beyond which a port is busy.
+    static let (trackedUpcallsPerSecond, trackedUpcallBurst) = (20, 200)
+    /// Time for which it stays busy.
+    static let busyNanoseconds: UInt64 = 60_000_000_000
     /// Refused connections a second beyond which a port is taken for flooded.
     static let refusalsPerSecond = 200
     /// Flows a second for single connections of a flood. They most likely go to those with the most packets.

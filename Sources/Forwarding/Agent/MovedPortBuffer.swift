@@ -57,6 +57,6 @@ extension PacketThread {
         let taken = strays.take(now: now) { tag in
             epoch.fabric.port(tag).map { epoch.number(of: $0) != nil } ?? true
         }
-        for packet in taken { thread.execute(packet.parsed { decideArrival($0, thread) }, on: packet) }
+        for packet in taken { packet.parsed { receive($0, .again(since: now, times: 0), thread) } }
     }
 }

@@ -125,6 +125,7 @@ extension OwnedPacket {
             var parsed = FlowKey(parsing: UnsafeRawBufferPointer(bytes).bytes, layout: &layout)
             // The first seven words hold tunnel and port, see ``FlowKey``.
             for word in 0..<7 { parsed.words[word] = key.words[word] }
+            if let match = key.trackingMatch { parsed.trackingMatch = match }
             let length = layer3Length(layout, frameLength: bytes.count, offload: offload)
             return body(
                 UpcallPacket(cookie: 0, key: parsed, layout: layout, bytes: bytes, offload: offload, length: length))

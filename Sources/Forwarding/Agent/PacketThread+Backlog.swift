@@ -138,11 +138,13 @@ extension PacketThread {
 
     /// Flows of closed connections go sooner.
     private func isIdle(_ record: borrowing FlowRecord) -> Bool {
-        let flags = record.statistics.tcpFlags
+        // A flow that serves many tracked connections always has flags of some that ended.
+        let flags = record.sample.trackingMatch == nil ? record.statistics.tcpFlags : 0
         var limit = AgentLimits.idleNanoseconds
         if flags & TCPFlags.fin != 0 { limit = AgentLimits.idleEndedNanoseconds }
         if flags & TCPFlags.rst != 0 { limit = AgentLimits.idleResetNanoseconds }
-        return !record.isStanding && now > max(record.installed, record.statistics.usedNanoseconds) &+ limit
+        return !record.isStanding && !record.isPermanent
+            && now > max(record.installed, record.statistics.usedNanoseconds) &+ limit
     }
 
     // MARK: - Flow state

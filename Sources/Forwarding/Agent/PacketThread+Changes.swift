@@ -95,6 +95,7 @@ extension PacketThread {
             logBudget.removeAll()
             answerBudget.removeAll()
             refusals.removeAll()
+            busyPorts.removeAll()
             questionBudget.removeAll()
         }
         let hasOtherPorts = !stateful.isEmpty && epoch.hasOtherPorts(than: self.epoch)
@@ -162,8 +163,9 @@ extension PacketThread {
     }
 
     /// Simulates from a key alone, without a packet. Used to re-evaluate flows.
-    func resimulate(_ key: FlowKey) {
-        let packet = SimulatedPacket(key: key, layout: .withoutFrame, bytes: RawSpan(), length: 0)
+    func resimulate(_ key: FlowKey, isWide: Bool = false) {
+        let packet = SimulatedPacket(key)
+        simulator.isSenderBusy = isWide
         switch epoch.ingress(key.inPort) {
         case .exterior(let port): simulator.simulate(packet, at: port)
         case .tunnel: simulator.simulateArrival(packet, key: UInt32(truncatingIfNeeded: key.tunnelID))
@@ -190,7 +192,7 @@ extension PacketThread {
                 continue
             }
             counters.simulated &+= 1
-            resimulate(record.sample)
+            resimulate(record.sample, isWide: record.isWide)
             work += simulator.ruleSteps + 8 * simulator.verdict.outputs.count
             if let query = waitedFor {
                 // The flow stays as it is until the neighbor answers or times out.
@@ -248,6 +250,11 @@ extension PacketThread {
             guard let id = old.id, flows.find(id) == nil else { continue }
             if epoch.ingress(old.key.inPort) != nil {
                 resimulate(old.key)
+                if simulator.verdict.tracking?.role != nil,
+                    !simulator.verdict.isCacheable || decision(for: old.key).flow.id != id
+                {
+                    resimulate(old.key, isWide: true)
+                }
                 // The flow's connection existed. Learn it again, unless it has expired while no node ran.
                 if simulator.verdict.beginsConnection {
                     guard use.keepsAlive(simulator.verdict, of: old, state, now: now) else {
@@ -299,19 +306,10 @@ extension PacketThread {
 
     private func isStale(_ record: FlowRecord) -> Bool {
         if record.drop != nil, generalRefusal(of: record.sample)?.flow.id == record.id { return false }
-        resimulate(record.sample)
+        resimulate(record.sample, isWide: record.isWide)
         if waitedFor != nil { return false }
         let flow = decision(for: record.sample).flow
         return simulator.verdict.beginsConnection || flow.actions != record.actions || flow.id != record.id
     }
 
-}
-
-extension PacketLayout {
-    /// For a simulation from a key alone.
-    static var withoutFrame: PacketLayout {
-        var layout = PacketLayout()
-        layout.networkLength = 20
-        return layout
-    }
 }

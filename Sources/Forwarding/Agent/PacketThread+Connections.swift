@@ -14,6 +14,8 @@ struct StatefulFlow {
     /// Last use that was reported to the connections, monotonic nanoseconds; 0: none.
     var reportedUse: UInt64 = 0
     var flags: UInt16 = 0
+    /// The affinity that the connections which it opens keep alive.
+    var affinity: BalanceChoice?
 
     /// Whether the flow's counters may belong to the past: a newer connection has begun on the same ports, or packets still come after a
     /// reset. Both ends may have ignored the reset.
@@ -50,7 +52,9 @@ struct StatefulFlow {
 extension PacketThread {
     /// Notes the connections that the last simulation depends on, for its flow.
     func noteConnections(of id: FlowID) {
-        if simulator.verdict.connections.isEmpty, simulator.verdict.translations.isEmpty {
+        var affinity: BalanceChoice?
+        for case .balance(let choice) in simulator.verdict.learned where choice.seconds > 0 { affinity = choice }
+        if simulator.verdict.connections.isEmpty, simulator.verdict.translations.isEmpty, affinity == nil {
             if !stateful.isEmpty { stateful[id] = nil }
         } else {
             // Keep what was reported already: a re-evaluated flow keeps its counters.
@@ -58,7 +62,8 @@ extension PacketThread {
             // Not `now`: a row that arrived during this upcall would seem newer than the flow, whose FIN would be ignored.
             stateful[id] = StatefulFlow(
                 uses: simulator.verdict.connections, translations: simulator.verdict.translations,
-                made: before?.made ?? clock(), reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0)
+                made: before?.made ?? clock(), reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0,
+                affinity: affinity)
         }
     }
 
@@ -92,7 +97,12 @@ extension PacketThread {
         key.ipTTL = 64
         // SYN and ACK: the answer to a SYN.
         if sent.ipProtocol == IPProtocol.tcp { key.tcpFlags = 0x12 }
+        key.trackingMatch = nil
         resimulate(key)
+        if case .lookUp(let pass)? = simulator.verdict.tracking?.atSender {
+            key.recirculationID = pass.id
+            resimulate(key)
+        }
         installKnown(key, thread)
     }
 
@@ -119,6 +129,7 @@ extension PacketThread {
             let used = min(now, statistics.usedNanoseconds)
             // Without the ACK that was reported earlier, a server's SYN-ACK would begin a connection in the opposite direction.
             let ofAnswers = flags & syn == 0 ? flags : flags | statistics.tcpFlags & ack
+            if let choice = flow.affinity { _ = state.keepAffinity(choice, now: used, newEntries: &newEntries) }
             for use in flow.uses {
                 let learned = Learned.connection(
                     use.tuple, zone: use.zone, flags: use.isBlocked ? blocked : use.isReturn ? ofAnswers : flags)

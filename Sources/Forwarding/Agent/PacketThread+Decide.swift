@@ -35,6 +35,7 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
         }
+        consultTracker(packet, at: port, thread)
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
@@ -52,6 +53,7 @@ extension PacketThread {
             return true
         }
         if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
+        loadEntry(for: packet.key, at: port)
         carryOut(packet, at: port, attempt, thread)
         return true
     }
@@ -71,9 +73,15 @@ extension PacketThread {
             countPacket(packet.key, length: packet.bytes.count)
         }
         defer { if isOfFlood, let refusal = generalRefusal(of: packet.key) { install(refusal, thread) } }
-        if simulator.verdict.tracking.first?.step == .lookUp {
+        if let tracking = simulator.verdict.tracking {
+            let tuple = packet.key.tuple
+            collector?.note(tracking, of: tuple)
             // A lookup may pass the packet up again at once, which overwrites the verdict.
             execute(decision, on: packet, attempt, thread)
+            if tracking.needsRows, case .commit(let commit)? = tracking.atSender {
+                thread.synchronize()
+                collector?.fetch(tuple, in: commit.zone, now: now)
+            }
         } else if simulator.verdict.fragmentSize > 0 {
             sendFragments(of: packet.owned(), decision.packetActions, thread)
             sendGenerated(thread, generation: 0)
@@ -94,7 +102,7 @@ extension PacketThread {
         }
     }
 
-    private func execute(
+    func execute(
         _ decision: Decision, on packet: borrowing UpcallPacket, _ attempt: Attempt, _ thread: any DatapathThread
     ) {
         // The datapath holds only the packet of its current upcall.
@@ -140,18 +148,22 @@ extension PacketThread {
         }
     }
 
-    private func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex) {
+    func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex) {
         counters.simulated &+= 1
         if !ruleDebts.isEmpty { limitRuleSteps(at: port) }
         defer {
             if simulator.ruleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
             simulator.maxRuleSteps = SimulationLimits.ruleSteps
         }
-        simulator.simulate(
-            SimulatedPacket(
-                key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
-                length: packet.length),
-            at: port)
+        simulator.isSenderBusy = packet.key.recirculationID != 0 && isBusy(port)
+        let bytes = UnsafeRawBufferPointer(packet.bytes)
+        let simulated = SimulatedPacket(
+            key: packet.key, layout: packet.layout, bytes: bytes.bytes, length: packet.length)
+        if isArrival(packet.key) {
+            simulator.simulateArrival(simulated, key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
+        } else {
+            simulator.simulate(simulated, at: port)
+        }
     }
 
     /// Whether a packet opens or resets a tracked TCP connection. Such packets get no flow.

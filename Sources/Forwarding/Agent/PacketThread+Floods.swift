@@ -30,8 +30,8 @@ extension PacketThread {
 
     /// Simulates a SYN for all that the same rules refuse; `nil` if there is no such flow.
     func generalRefusal(of key: FlowKey) -> Decision? {
-        guard case .exterior(let port)? = epoch.ingress(key.inPort) else { return nil }
-        let packet = SimulatedPacket(key: key, layout: .withoutFrame, bytes: RawSpan(), length: 0)
+        guard case .exterior(let port)? = epoch.ingress(key.inPort), !isArrival(key) else { return nil }
+        let packet = SimulatedPacket(key)
         return simulator.simulateRefused(packet, at: port) ? decision(for: key) : nil
     }
 }

@@ -54,7 +54,7 @@ extension PacketThread {
                     return !isThere
                 }
                 if isThere { _ = state.learn(learned, now: now, newEntries: &newEntries) }
-            case .connection, .translation, .fragment, .lease, .member: break
+            case .connection, .translation, .fragment, .lease, .member, .balance: break
             case .neighbor(let address, _, let port):
                 var isUsed = false
                 flows.visit(with: [learned.tag]) { _ in

@@ -116,6 +116,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// `nil` unless threads share flows.
     let counted: CountedFlows?
     let captures: Captures
+    /// `nil` if the datapath tracks no connections.
+    let collector: ConnectionCollector?
+    var busyPorts: [PortIndex: BusyWatch] = [:]
     /// Schedule of router advertisements to machines.
     var advertised = AdvertisementSchedule()
     /// Schedule of multicast membership queries to machines.
@@ -137,7 +140,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (ForwardedQuestion) -> Void = { _ in },
         bridgeConnections: SharedBridgeConnections = SharedBridgeConnections(), shares: TenantShares = TenantShares(),
-        claims: ClaimInbox = ClaimInbox(), counted: CountedFlows? = nil, captures: Captures = Captures()
+        claims: ClaimInbox = ClaimInbox(), counted: CountedFlows? = nil, captures: Captures = Captures(),
+        collector: ConnectionCollector? = nil
     ) {
         self.index = index
         self.epoch = epoch
@@ -154,6 +158,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.claims = claims
         self.counted = counted
         self.captures = captures
+        self.collector = collector
         simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
     }
 
@@ -172,6 +177,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         if packet.cookie & 0xff == ActionCookies.captured { return captures.note(packet) }
         now = clock()
         switch epoch.ingress(packet.key.inPort) {
+        case .exterior where isArrival(packet.key): receive(packet, .first, thread)
         case .exterior(let port):
             if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
                 epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
@@ -183,29 +189,43 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             if packet.key.tunnelID == UInt64(TunnelKeys.probe) {
                 prober?.receive(packet, by: encapsulation)
             } else if !holdsStray(packet) {
-                thread.execute(decideArrival(packet, thread), on: packet)
+                receive(packet, .first, thread)
             }
         case nil: counters.unbound &+= 1
         }
     }
 
-    /// Decides a packet that arrived by tunnel, and installs the flow. The datapath has checked that its source is a
-    /// host.
-    func decideArrival(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> [Action] {
+    /// Whether a packet is past the virtual network: it came by tunnel, or was looked up for its receiver.
+    func isArrival(_ key: FlowKey) -> Bool {
+        if let pass = key.trackingPass { return pass.kind != .sent }
+        guard key.tunnelID != 0, case .tunnel? = epoch.ingress(key.inPort) else { return false }
+        return true
+    }
+
+    /// Decides such a packet, installs the flow, and sends the packet. The datapath has checked that a tunnel's source is a host.
+    func receive(_ packet: borrowing UpcallPacket, _ attempt: Attempt, _ thread: any DatapathThread) {
+        if let port = simulator.portOfUnknownReply(packet.key) {
+            decide(packet, at: port, attempt, thread)
+            return
+        }
         counters.simulated &+= 1
         simulator.simulateArrival(
             SimulatedPacket(
                 key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
                 length: packet.length), key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
-        if simulator.verdict.learned.contains(where: \.isOfConnection) { learnFromVerdict(thread) }
+        resendAfterCollision(packet)
         let decision = decision(for: packet.key)
         // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
         // idle.
         if simulator.verdict.drop != .unknownKey, simulator.verdict.isCacheable {
-            if installsStanding { install(decision, thread) } else { broadcast(.arrival(packet.key)) }
+            if installsStanding || packet.key.trackingPass != nil {
+                install(decision, thread)
+            } else {
+                broadcast(.arrival(packet.key))
+            }
         }
         countPacket(packet.key, length: packet.bytes.count)
-        return decision.actions
+        execute(decision, on: packet, attempt, thread)
     }
 
     // MARK: - Flows
@@ -259,6 +279,12 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
             account: account, share: share, isExpensive: simulator.ruleSteps > AgentLimits.freeRuleSteps)
+        if let tracking = simulator.verdict.tracking {
+            collector?.note(tracking, of: sample.tuple)
+            // Flows for local pairs of ports would be too many to keep.
+            let isShared = sample.trackingPass == nil || epoch.tunnelPorts.contains(PortNumber(sample.inPort))
+            flows.setKind(of: flow.id, isWide: tracking.isWide, isPermanent: tracking.isPermanent && isShared)
+        }
         noteConnections(of: flow.id)
         noteMissed(of: flow.id)
     }

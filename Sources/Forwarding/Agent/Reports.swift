@@ -21,7 +21,7 @@ package struct FlowReport: Sendable {
     package var idleNanoseconds: UInt64?
     /// Its ingress port, `tunnel`, or `gone` if that port isn't bound any longer.
     package var ingress: String
-    /// Whether it was installed in advance for packets that may arrive by tunnel.
+    /// Whether it doesn't expire.
     package var isStanding: Bool
 
     init(_ record: FlowRecord, mask: FlowMask, epoch: Epoch, now: UInt64) {
@@ -39,7 +39,7 @@ package struct FlowReport: Sendable {
         case .tunnel: ingress = "tunnel"
         case nil: ingress = "gone"
         }
-        isStanding = record.isStanding
+        isStanding = record.isStanding || record.isPermanent
     }
 }
 

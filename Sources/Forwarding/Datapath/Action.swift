@@ -29,9 +29,8 @@ public enum Action: Sendable, Equatable {
     /// Runs the nested actions for one packet in this many, chosen at random, then continues with the next action. What
     /// ``metered(_:_:)`` allows may be nested, and ``userspace(cookie:)``.
     case sampled(oneOf: UInt32, [Action])
-    /// Passes an untagged, unfragmented TCP segment through the ``Datapath/tracker``, before its addresses or ports change.
-    /// ``TrackingStep/lookUp`` must be the only action.
-    case track(TrackingStep, TrackingZone, AddressFamily)
+    /// Passes a packet that ``FlowKey/isTrackable`` through the ``Datapath/tracker``. A lookup must be the last action.
+    case track(TrackingStep)
     /// Continues with one of two lists, by the packet's layer 3 length in bytes. If the packet is still to be segmented, the length
     /// of its segments counts. Must be the last action.
     case checkLength(limit: Int, tooLong: [Action], fits: [Action])

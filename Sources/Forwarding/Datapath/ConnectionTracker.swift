@@ -1,28 +1,50 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// A TCP connection in a datapath.
+/// An entry of a datapath's connection table.
 public struct DatapathConnection: Sendable, Equatable {
-    public var zone: TrackingZone
-    /// Tuple of its SYN.
+    public var zone: UInt16
+    /// The tuple of requests, before and after NAT.
     public var tuple: ConnectionTuple
+    public var translated: ConnectionTuple
+    public var label: TrackingLabel
     public var phase: TrackingPhase
-    /// Time of its last packet, monotonic nanoseconds. The kernel's is up to a second early.
+    /// Time of the last packet, monotonic nanoseconds. The kernel's is up to a second early.
     public var used: UInt64
+
+    /// An established connection.
+    public init(
+        zone: UInt16, _ tuple: ConnectionTuple, translated: ConnectionTuple, _ label: TrackingLabel, used: UInt64
+    ) {
+        (self.zone, self.tuple, self.translated, self.label, self.used) = (zone, tuple, translated, label, used)
+        phase = tuple.ipProtocol == IPProtocol.tcp ? .open : .answered
+    }
+
+    /// Whether the connection is established, and has been silent for so long that frequent sweeps may skip it.
+    public func isIdle(now: UInt64) -> Bool { (phase == .open || phase == .answered) && now > used &+ 10_000_000_000 }
 }
 
-/// A datapath's table of connections. Only packets add to it. Any thread may call these methods.
+/// The entries that a sweep visits.
+public enum TrackerSweep: Sendable {
+    /// Clients' entries, without DNS. Idle entries may be skipped until their client sends again.
+    case active
+    case all
+}
+
+/// A datapath's connection table. Any thread may call these methods.
 public protocol ConnectionTracker: AnyObject, Sendable {
-    /// Without zones, all connections share ``TrackingZone/slot`` 0 with the host's own.
+    /// Without zones, there is only zone 0, which also has the host's own connections.
     var hasZones: Bool { get }
     /// Entries and their limit. The kernel's include those of the host.
     var occupancy: (count: Int, limit: Int) { get }
-
-    /// The connection of a packet of either direction.
-    func find(_ tuple: ConnectionTuple, in zone: TrackingZone, now: UInt64) -> DatapathConnection?
-    /// Visits all connections, and frees the expired ones.
-    func sweep(now: UInt64, _ body: (DatapathConnection) -> Void) throws
+    /// - Parameter tuple: of a request or a reply, before the entry's NAT is applied to it.
+    func find(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> DatapathConnection?
+    /// Also frees expired entries.
+    func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) throws
+    /// Adds a client's entry that accepts any sequence numbers. Returns false if one of its tuples is taken.
+    @discardableResult
+    func add(_ connection: DatapathConnection, now: UInt64) -> Bool
     func remove(_ connection: DatapathConnection)
-    /// Announces the node's stop. A table that the next node won't see drops SYNs from now on.
+    /// Announces the node's stop. A table that the next node won't see drops new connections of clients from now on.
     func retire()
 }

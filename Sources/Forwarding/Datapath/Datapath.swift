@@ -121,9 +121,14 @@ public protocol DatapathThread: AnyObject {
     func execute(_ actions: [Action], on packet: OwnedPacket)
     /// Calls `body` with the counters of each of these flows that exists. Pass at most 64.
     func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void)
+    /// Waits until the actions of all earlier calls have run.
+    func synchronize()
 }
 
 extension DatapathThread {
+    /// For datapaths that run actions at once.
+    public func synchronize() {}
+
     /// Reads the flows one by one.
     public func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void) {
         for id in ids { if let statistics = statistics(of: id, removing: false) { body(id, statistics) } }
@@ -377,7 +382,7 @@ public struct UpcallPacket: ~Copyable {
 
 /// A packet that owns its bytes.
 public struct OwnedPacket: Sendable {
-    /// Only ingress port and tunnel are used, which aren't in the frame. The other fields are parsed again.
+    /// Only ingress port, tunnel and the result of a lookup are used, which aren't in the frame. The other fields are parsed again.
     public var key: FlowKey
     public var bytes: [UInt8]
     /// Work that the sender left to be done.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Topology
+import Wire
 
 extension Fabric {
     /// The port with a tunnel key, if it is bound to an interface on any host.
@@ -9,11 +10,19 @@ extension Fabric {
         return attachment == .local || attachment == .remote ? port : nil
     }
 
-    /// The port whose key this is with ``TunnelKeys/tracked`` added, unless it is a key of its own.
+    /// The port whose key this is with ``TunnelKeys/Tracked`` added, unless it is a key of its own.
     package func port(ofTrackedKey key: UInt32) -> PortIndex? {
-        guard key & TunnelKeys.tracked != 0, port(ofKey: key) == nil, tables.bridgeOfKey.first(UInt64(key)) == nil
+        guard key & TunnelKeys.Tracked.mask != 0, port(ofKey: key) == nil, tables.bridgeOfKey.first(UInt64(key)) == nil
         else { return nil }
-        return port(ofKey: key & ~TunnelKeys.tracked)
+        return port(ofKey: key & ~TunnelKeys.Tracked.published.rawValue) ?? port(ofKey: key & ~TunnelKeys.Tracked.mask)
+    }
+
+    /// Whether a port can be an end of connections that datapaths track: all their packets pass it, and its key leaves room.
+    package func isTrackable(_ index: PortIndex) -> Bool {
+        let record = ports[Int(index.value)]
+        return !record.isMonitor && !record.isDaemon && !record.hasServiceChain && !record.isServicePort
+            && (!hasStandIns || standIns(of: index).isEmpty) && record.tunnelKey <= TrackingLabel.peerMask
+            && TunnelKeys.Tracked.allCases.allSatisfy { port(ofTrackedKey: record.tunnelKey | $0.rawValue) != nil }
     }
 
     /// Stands for all tagged VLANs in ``arrivals``.

@@ -13,6 +13,7 @@ extension TopologyDifference {
         }
         for name in hosts { tags.insert(.host(name)) }
         if !hosts.isEmpty { tags.insert(.tunnelEnds) }
+        for path in pools { tags.insert(.pool(path)) }
         for path in chains { tags.insert(.chain(path)) }
         for path in addressGroups {
             tags.formUnion(

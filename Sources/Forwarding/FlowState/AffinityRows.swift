@@ -16,12 +16,10 @@ struct AffinityKey: LearnedKey {
 
     static var kind: RowKind { .affinity }
     static var limits: LearnedLimits { (StateLimits.affinities, StateLimits.affinitiesPerPool) }
-    static var decidesFlows: Bool { false }
     static func lifetime(_ value: Value) -> UInt64 { UInt64(value.seconds) * 1_000_000_000 }
-    var digestKey: UInt64 { mix(client.high ^ pool.bits, client.low &+ 0xba1a_9ced_5eed_0019) }
+    var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { client.family }
-    /// No flow depends on this tag: affinity is looked up only when a connection begins.
-    var tag: Tag { Tag(bits: digestKey) }
+    var tag: Tag { .affinity(of: client, pool: pool) }
     var machine: (address: IPAddress, zone: Tag)? { (client, pool) }
     func port(_ value: Value) -> Tag { pool }
     static func digest(_ value: Value) -> UInt64 { mix(value.member, UInt64(value.seconds) | 1 << 32) }

@@ -14,8 +14,7 @@ final class ConnectionRows: TrackedRows {
     }
     let state: Mutex<State>
     let ended: EndedRows
-    /// See ``StateTable/onMissingConnection(_:)``.
-    let fetcher = Hook<@Sendable (ConnectionTuple, Tag) -> Bool>()
+    let fetcher = RowFetcher()
     private let replicationLog: ReplicationLog
 
     init(_ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64) {
@@ -43,17 +42,8 @@ final class ConnectionRows: TrackedRows {
     }
 
     func match(_ key: ConnectionKey, now: UInt64) -> Record? {
-        if let record = row(key.tuple, key.zone, now: now) { return record }
-        return fetch(key.tuple, key.zone) ? row(key.tuple, key.zone, now: now) : nil
-    }
-
-    /// Makes the row of a connection that only the datapath knows. Returns false if there is none.
-    func fetch(_ tuple: ConnectionTuple, _ zone: Tag) -> Bool {
-        tuple.ipProtocol == IPProtocol.tcp && fetcher.closure?(tuple, zone) == true
-    }
-
-    func row(_ tuple: ConnectionTuple, _ zone: Tag, now: UInt64) -> Record? {
-        state.withLock {
+        let (tuple, zone) = (key.tuple, key.zone)
+        return state.withLock {
             $0.table.find(tuple, zone: zone, now: now) == nil ? nil : $0.table.record(tuple, zone: zone)
         }
     }

@@ -4,60 +4,88 @@ import Linux
 import Synchronization
 import Wire
 
-/// Rows for the TCP connections that a datapath tracks.
+/// Rows for the connections that a datapath tracks.
 extension StateTable {
+    /// The result of copying a datapath's entry to rows.
+    package enum Adoption: Equatable {
+        /// With the tags of new rows.
+        case done([Tag])
+        /// A quota or the table is full.
+        case refused
+        /// The connection was ended by packets that the entry didn't see.
+        case ended
+    }
+
     /// By how much a datapath's time of a packet may be early, nanoseconds.
     private static let imprecision: UInt64 = 1_000_000_000
 
-    /// Sets what is called when a TCP connection has no row. It returns whether it made one.
+    /// Sets what is called when another host asks for a connection without a row. It returns whether it made one.
     package func onMissingConnection(_ fetch: (@Sendable (ConnectionTuple, _ zone: Tag) -> Bool)?) {
         connections.fetcher.set(fetch)
+        translations.fetcher.set(fetch)
     }
 
-    /// The life of a connection whose row hasn't expired.
-    package func life(of tuple: ConnectionTuple, zone: Tag, now: UInt64) -> ConnectionLife? {
-        connections.row(tuple, zone, now: now)?.life
+    /// `nil` if the row doesn't exist, or has expired.
+    package func life(of row: PathRow, now: UInt64) -> ConnectionLife? {
+        let key = ConnectionKey(tuple: row.tuple, zone: row.zone)
+        guard case .translation(let use) = row else { return connections.match(key, now: now)?.life }
+        return translations.match(key, now: now).flatMap { $0.reply == use.reply ? $0.life : nil }
     }
 
     /// Whether new connections of a port must be counted one by one, because a limit is near.
     package func isCrowded(_ owner: ConnectionOwner) -> Bool {
-        connections.state.withLock { $0.table.count > StateLimits.connections / 4 * 3 || $0.table.isCrowded(owner) }
+        connections.state.withLock {
+            $0.table.count > StateLimits.connections / 4 * 3 || $0.table.records.isCrowded(owner)
+        }
+            || translations.state.withLock {
+                $0.table.count > StateLimits.translations / 4 * 3 || $0.table.records.isCrowded(owner)
+            }
     }
 
-    /// Makes or updates the row of a connection, as the segments that led to its phase would have.
+    /// Makes or updates the rows of a connection, as the packets that led to its phase would have.
     ///
-    /// - Parameter used: time of its last packet.
+    /// - Parameters:
+    ///   - used: time of its last packet.
+    ///   - isNew: whether rows that have ended belong to an earlier connection on the same ports.
     package func adopt(
-        _ tuple: ConnectionTuple, zone: Tag, phase: TrackingPhase, used: UInt64, owner: ConnectionOwner?,
+        _ rows: [PathRow], phase: TrackingPhase, used: UInt64, isNew: Bool, owner: ConnectionOwner,
         newEntries: inout NewLogEntries
-    ) -> LearnOutcome {
-        func note(_ tuple: ConnectionTuple, _ flags: UInt16) -> LearnOutcome {
-            connections.learn(tuple, zone, flags, owner, now: used, &newEntries)
+    ) -> Adoption {
+        var news: [Tag] = []
+        // All rows begin before any is established, so that a refusal leaves only rows that expire soon.
+        for row in rows {
+            if let life = life(of: row, now: used) {
+                guard life.phase == .closing || life.phase == .closed, phase != .closing, !phase.hasEnded else {
+                    continue
+                }
+                if !isNew, !life.isFinished { continue }
+                if !isNew, used <= life.used &+ Self.imprecision { return .ended }
+            }
+            let first = row.packet(flags: row.tuple.ipProtocol == IPProtocol.tcp ? TCPFlags.syn : 0, isReply: false)
+            if learn(first, owner: owner, now: used, newEntries: &newEntries) == .refused { return .refused }
+            news += first.tags
         }
-        let known = life(of: tuple, zone: zone, now: used)
-        // The row knows better if later packets took another way.
-        if let known, known.used > used &+ Self.imprecision { return .known }
-        let hadEnded = known?.phase == .closing || known?.phase == .closed
-        let begins = known == nil || hadEnded && !phase.hasEnded && phase != .closing
-        if begins, note(tuple, TCPFlags.syn) == .refused { return .refused }
-        let (forward, back) = phase.flags
-        if back != 0 { _ = note(tuple.reversed, back) }
-        if forward != 0 { _ = note(tuple, forward) }
-        if let owner, !connections.state.withLock({ $0.table.claim(tuple, zone: zone, for: owner) }) { return .refused }
-        return begins ? .news : .known
+        for row in rows {
+            for case let (flags?, isReply) in [(phase.flags.reply, true), (phase.flags.request, false)] {
+                _ = learn(row.packet(flags: flags, isReply: isReply), owner: owner, now: used, newEntries: &newEntries)
+            }
+        }
+        return .done(news)
     }
 }
 
 extension TrackingPhase {
-    /// Flags that lead from a SYN to this phase. Datapaths don't tell which side ended first, and lifetimes don't depend on it.
-    fileprivate var flags: (forward: UInt16, back: UInt16) {
+    /// Packets that lead from the first one to this phase. Datapaths don't tell which side ended first, and lifetimes don't depend on it.
+    fileprivate var flags: (request: UInt16?, reply: UInt16?) {
         switch self {
-        case .synSent: (0, 0)
-        case .synReceived: (0, TCPFlags.ack)
+        case .synSent: (nil, nil)
+        case .synReceived: (nil, TCPFlags.ack)
         case .open: (TCPFlags.ack, TCPFlags.ack)
         case .closing: (TCPFlags.ack | TCPFlags.fin, TCPFlags.ack)
         case .closed: (TCPFlags.ack | TCPFlags.fin, TCPFlags.ack | TCPFlags.fin)
-        case .reset: (TCPFlags.rst, 0)
+        case .reset: (TCPFlags.rst, nil)
+        case .unanswered: (0, nil)
+        case .answered: (0, 0)
         }
     }
 }

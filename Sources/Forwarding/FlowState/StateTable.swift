@@ -99,12 +99,7 @@ package final class StateTable: FlowStateView {
     }
 
     package func connection(_ tuple: ConnectionTuple, zone: Tag, flags: UInt16) -> ConnectionMatch? {
-        func find() -> ConnectionMatch? {
-            connections.state.withLock { $0.table.find(tuple, zone: zone, flags: flags, now: $0.now) }
-        }
-        if let match = find() { return match }
-        let isSYN = flags & (TCPFlags.syn | TCPFlags.ack) == TCPFlags.syn
-        return !isSYN && connections.fetch(tuple, zone) ? find() : nil
+        connections.state.withLock { $0.table.find(tuple, zone: zone, flags: flags, now: $0.now) }
     }
 
     /// Phase and times of a connection.
@@ -230,6 +225,7 @@ package final class StateTable: FlowStateView {
             connections.learn(tuple, zone, flags, owner, now: now, &newEntries)
         case .translation(let use, let flags):
             learn(use, flags, owner, now, &newEntries)
+        case .balance(let choice): learn(choice, now, &newEntries)
         case .fragment(let name, let zone, let tuple): translations.learn(name, zone: zone, tuple, now: now)
         case .mac(let mac, let vlan, let bridge, let port):
             stations.learn(StationKey(mac: mac, vlan: vlan, bridge: bridge), port, now: now, &newEntries)
@@ -247,13 +243,21 @@ package final class StateTable: FlowStateView {
         _ newEntries: inout NewLogEntries
     ) -> LearnOutcome {
         let outcome = translations.learn(use, flags, owner, now: now, &newEntries)
-        if outcome == .news, let balance = use.balance, balance.seconds > 0 {
-            // If there is no room, the client's next connection is balanced afresh.
-            _ = affinities.learn(
-                AffinityKey(client: balance.client, pool: balance.pool),
-                .init(member: balance.member, seconds: balance.seconds), now: now, &newEntries)
-        }
+        if outcome == .news, let balance = use.balance { _ = learn(balance, now, &newEntries) }
         return outcome
+    }
+
+    private func learn(_ choice: BalanceChoice, _ now: UInt64, _ newEntries: inout NewLogEntries) -> LearnOutcome {
+        translations.state.withLock { $0.turns[choice.pool, default: 0] &+= 1 }
+        return keepAffinity(choice, now: now, newEntries: &newEntries)
+    }
+
+    /// If there is no room, the client's next connection is balanced afresh.
+    package func keepAffinity(_ choice: BalanceChoice, now: UInt64, newEntries: inout NewLogEntries) -> LearnOutcome {
+        guard choice.seconds > 0 else { return .known }
+        return affinities.learn(
+            AffinityKey(client: choice.client, pool: choice.pool),
+            .init(member: choice.member, seconds: choice.seconds), now: now, &newEntries)
     }
 
     private func learn(

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
+import Linux
 import Wire
 
 /// The beginning of a connection's row. Hosts also request connections by it.
@@ -34,11 +35,15 @@ struct ConnectionRow {
     var age: UInt64
 }
 
+/// See ``StateTable/onMissingConnection(_:)``.
+typealias RowFetcher = Hook<@Sendable (ConnectionTuple, Tag) -> Bool>
+
 /// A table whose rows are tracked connections, translated or not.
 protocol TrackedRows: RowTable {
     associatedtype Record: ConnectionRecord
     static var kind: RowKind { get }
     var ended: EndedRows { get }
+    var fetcher: RowFetcher { get }
     /// Calls `body` while the table is locked.
     func withRecords<Result: Sendable>(_ body: @Sendable (inout ConnectionRecords<Record>) -> Result) -> Result
     /// The connection that a packet with this key belongs to.
@@ -131,7 +136,9 @@ extension TrackedRows {
     func find(
         _ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter
     ) throws(MalformedBytes) {
-        write(match(try ConnectionKey(reading: &reader, form), now: now), now, into: &out)
+        let key = try ConnectionKey(reading: &reader, form)
+        if match(key, now: now)?.life.isFinished != false { _ = fetcher.closure?(key.tuple, key.zone) }
+        write(match(key, now: now), now, into: &out)
     }
 
     func encode(_ place: Int32, entry: UInt64, now: UInt64, into out: inout ByteWriter) {

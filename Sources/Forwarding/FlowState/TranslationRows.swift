@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
+import Linux
 import Synchronization
 import Wire
 
@@ -25,6 +26,7 @@ final class TranslationRows: TrackedRows {
     }
     let state: Mutex<State>
     let ended: EndedRows
+    let fetcher = RowFetcher()
     private let replicationLog: ReplicationLog
     private let onPortsWanted: @Sendable () -> Void
 
@@ -57,9 +59,9 @@ final class TranslationRows: TrackedRows {
         let (outcome, isWanting) = state.withLock { state in
             state.now = max(state.now, now)
             let noted = state.table.note(
-                use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, owner: owner, now: now)
+                use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, owner: owner,
+                displaces: use.isFromDatapath, now: now)
             let outcome = state.table.records.replicate(noted, as: .translation, replicationLog, &newEntries)
-            if outcome == .news, let balance = use.balance { state.turns[balance.pool, default: 0] &+= 1 }
             return (outcome, state.table.ports.isWanting)
         }
         if isWanting { onPortsWanted() }

@@ -12,6 +12,8 @@ package enum Learned: Sendable, Hashable {
     case connection(ConnectionTuple, zone: Tag, flags: UInt16)
     /// A packet of a translated connection was forwarded by a router.
     case translation(TranslationUse, flags: UInt16)
+    /// A pool member was chosen for a connection that the datapath tracks.
+    case balance(BalanceChoice)
     /// A bridge leased an address to a machine at a port, or the lease was released.
     case lease(IPAddress, bridge: Tag, port: Tag, Lease)
     /// A machine at a port joined a multicast group for this many seconds, unless it repeats that; 0: it left.
@@ -24,7 +26,7 @@ package enum Learned: Sendable, Hashable {
     package var isOfConnection: Bool {
         switch self {
         case .connection, .translation, .fragment: true
-        case .mac, .neighbor, .lease, .member: false
+        case .mac, .neighbor, .lease, .member, .balance: false
         }
     }
 
@@ -50,6 +52,7 @@ package enum Learned: Sendable, Hashable {
         case .fragment(let name, let zone, _): .fragment(name, zone: zone)
         case .lease(let address, let bridge, _, _): .lease(address, bridge: bridge)
         case .member(let member, _): member.tag
+        case .balance(let choice): .affinity(of: choice.client, pool: choice.pool)
         }
     }
 }

@@ -61,6 +61,9 @@ extension Tag {
         Tag(bits: mix(pool.bits, member ^ 0x4ea1_7400_0000_0023))
     }
 
+    /// Member that stands for the connection table of a host or port. It is down while the table takes no new entries.
+    package static let trackerMember: UInt64 = 0x5e71_1ce0_0000_0002
+
     /// Member that stands for the service behind a port, where the health of pool members is stored.
     package static let serviceMember: UInt64 = 0x5e71_1ce0_0000_0001
 }

@@ -20,6 +20,8 @@ package struct DesiredHostState: Sendable, Equatable {
         var addresses: [IPAddress]
         /// Destinations that the router may send elsewhere than to the host.
         var routed: [Prefix]
+        /// Empty before ``TunnelKeys/trackingFormat``.
+        var services: [PublishedService] = []
         /// The same, or everything if they are too many for packet rules.
         var inside: [Prefix] { routed.count <= Outside.mostEntries ? routed : Transit.families.map(Prefix.all) }
         var bound: String { HostInterface.name(outsideOf: router) }
@@ -72,7 +74,8 @@ package struct DesiredHostState: Sendable, Equatable {
     /// The ports whose listeners it needs.
     package var contestedPorts: [PublishedPort] { publishedTargets.filter { !$0.isReserved }.flatMap(\.ports) }
 
-    package init(_ topology: Topology, host: String) {
+    /// - Parameter hasEntryAddresses: whether the cluster has ``TunnelKeys/trackingFormat``.
+    package init(_ topology: Topology, host: String, hasEntryAddresses: Bool = true) {
         let ports = topology.ports(on: host, where: \.concernsHost)
         for port in ports {
             if HostLeg(port) != nil {
@@ -86,8 +89,15 @@ package struct DesiredHostState: Sendable, Equatable {
                     SharedNIC(name: nic, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits }))
             }
         }
-        for router in topology.forwards(host) ? topology.outsideRouters : [] { add(router, topology, host) }
-        addContainers(ports.filter { !$0.published.isEmpty }, topology)
+        let containers = ports.filter { !$0.published.isEmpty }
+        for router in topology.forwards(host) ? topology.outsideRouters : [] {
+            add(router, topology, host)
+            if hasEntryAddresses {
+                egresses[egresses.count - 1].services = topology.publishedServices(
+                    of: router, on: host, containers: containers)
+            }
+        }
+        addContainers(containers, topology)
         if isEmpty { return }
         let ends = topology.ports.vxlans.compactMap { topology.ports[$0]?.vxlan }
         tunnelPorts = Set(ends.map(\.port) + [VXLAN.port]).sorted()

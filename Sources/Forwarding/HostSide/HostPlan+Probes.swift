@@ -32,6 +32,7 @@ extension HostPlan {
     private mutating func addProbes(for forward: PortForward) {
         guard let port = forward.ports.first(where: { !forward.except.contains($0) }) else { return }
         let client = HostProbe.remote(forward.target.family)
+        let entry = forward.entryClients?.contains { $0.contains(client) } == false ? nil : forward.entry
         var links: Set<String> = []
         for path in state.internetPaths where path.address.family == client.family && links.insert(path.link).inserted {
             let address = forward.address ?? path.address
@@ -44,7 +45,8 @@ extension HostPlan {
                     input: path.link, output: forward.link,
                     request: Self.request(forward.ipProtocol, from: client, to: address, port),
                     translated: Self.request(
-                        forward.ipProtocol, from: client, to: forward.target, forward.targetPort(of: port))))
+                        forward.ipProtocol, from: client, to: entry ?? forward.target,
+                        entry == nil ? forward.targetPort(of: port) : port)))
         }
     }
 

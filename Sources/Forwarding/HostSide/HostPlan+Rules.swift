@@ -208,6 +208,13 @@ extension HostPlan {
                         + "ct original zone 0 snat \(ip) to \(ip) saddr")
             }
         }
+        for family in Transit.families where network.forwards.contains(where: { $0.entry?.family == family }) {
+            let (ip, local) = (family.keyword, EgressPolicy.hostOnly.filter { $0.family == family })
+            append(
+                "outward",
+                "\(Self.toEgress) \(ip) daddr \(Transit.entryNetwork(family)) \(ip) saddr != \(set(local)) iif != 0 ct original zone 0 snat \(ip) to \(ip) saddr"
+            )
+        }
         for own in desired.transit {
             append("outward", "\(Self.toEgress) snat \(own.family.keyword) to \(own)")
             append("own_outward", "\(Self.fromEgress) snat \(own.family.keyword) to \(Transit.router(own.family))")
@@ -250,6 +257,14 @@ extension HostPlan {
             if !forward.except.isEmpty { words.append("th dport != \(set(forward.except))") }
             words.append(Self.setConnectionMark(forward.mark))
             if forward.mark != HostMark.base { words.append(Self.setMark(forward.mark)) }
+            if let entry = forward.entry, forward.entryClients?.isEmpty != true {
+                let clients =
+                    forward.entryClients.map {
+                        ["\(family.keyword) saddr \(set($0.outermost)) iif != 0 ct original zone 0"]
+                    } ?? []
+                append("published", (clients + words + ["dnat \(family.keyword) to \(entry)"]).joined(separator: " "))
+                if clients.isEmpty { continue }
+            }
             words.append("dnat \(family.keyword) to " + (family == .ipv4 ? "\(forward.target)" : "[\(forward.target)]"))
             if ports.first == ports.last {
                 words.append(": \(forward.targetPort)")

@@ -5,6 +5,42 @@ import Topology
 import Wire
 
 extension HostPlan {
+    /// The host's part in a new connection from another computer.
+    package func follow(inbound request: ConnectionTuple) -> InboundStep {
+        let (destination, port) = (request.destination, request.destinationPort)
+        guard state.addresses.values.joined().contains(where: { $0.address == destination }) else {
+            return .otherAddress
+        }
+        let service = IPProtocol.name(of: request.ipProtocol) + (port == 0 ? "" : " port \(port)")
+        guard !EgressPolicy.hostOnly.contains(where: { $0.contains(destination) }),
+            let forward = network.forwards.first(where: {
+                $0.takes(destination, ipProtocol: request.ipProtocol, port: port)
+            }),
+            let pair = network.pairs.first(where: { $0.name == forward.link })
+        else {
+            let cause = issues.first { $0.cause.hasPrefix("\(service) of") }?.cause
+            return .closed(
+                reason: cause ?? "\(service) isn't published at \(destination); only the host itself may answer")
+        }
+        var sent = request
+        var text = "\(service) is published at \(destination)"
+        if let entry = forward.entry, forward.entryClients?.contains(where: { $0.contains(request.source) }) != false {
+            sent.destination = entry
+            return .published(interface: pair.bound, sent, text: text + ": DNAT to the host's entry address \(entry)")
+        }
+        (sent.destination, sent.destinationPort) = (forward.target, forward.targetPort(of: port))
+        text += ": DNAT to \(sent.destination) port \(sent.destinationPort)"
+        let inside = desired.egresses.first { $0.bound == pair.bound }?.inside
+        if inside?.contains(where: { $0.contains(request.source) }) != false
+            || localTargets[forward.mark]?.contains(forward.target) != true
+        {
+            sent.source =
+                (pair.addresses.map(\.address) + desired.transit).first { $0.family == request.family } ?? sent.source
+            text += ", SNAT to \(sent.source)"
+        }
+        return .published(interface: pair.bound, sent, text: text)
+    }
+
     /// The host's part in a new connection that a router sends it, in words.
     ///
     /// - Parameter links: indexes of the links by which the host routes its destination.

@@ -142,7 +142,8 @@ package struct HostPlan: Sendable {
         }
         let targets = Transit.families.compactMap { family in usable.first { $0.family == family } }
         if published.isLocal { localTargets[mark, default: []].formUnion(targets) }
-        let inside = desired.egresses.first { $0.bound == published.pair }?.routed ?? []
+        let egress = desired.egresses.first { $0.bound == published.pair }
+        let inside = egress?.routed ?? []
         // Any other address would lead back out, to a server that then sees the host as its client.
         let routed = targets.filter { target in published.workload == nil || inside.contains { $0.contains(target) } }
         let others = taken.filter { $0.owner != published.owner }
@@ -182,6 +183,13 @@ package struct HostPlan: Sendable {
                     address: item.address?.isUnspecified == true ? nil : item.address,
                     ports: item.port...item.ports.last, target: target, targetPort: item.target, mark: mark)
                 forward.link = pair.name
+                if let service = egress?.services.first(where: { $0.ports == item && $0.owner == published.owner }) {
+                    forward.entry = service.entries.first { $0.family == target.family }
+                    // A container's replies come to this host without any state, unless the router has another route to the client.
+                    if service.isOfContainer {
+                        forward.entryClients = egress?.inside.filter { $0.family == target.family }
+                    }
+                }
                 forward.except = Set(servers.map(\.port)).sorted()
                 network.forwards.append(forward)
                 if item.address?.isLoopback != true { network.forwarding.insert(target.family) }

@@ -24,13 +24,41 @@ package struct Breach: Codable, Sendable, Equatable {
 extension Topology {
     /// Tests a tenant's expectations in a topology that has no problems.
     package func breaches(of tenant: String, budget: Budget = Budget()) -> [Breach] {
-        let claims = (expectations(of: tenant)?.claims ?? []).compactMap { text -> Claim? in
+        let claims = claims(of: tenant)
+        return claims.isEmpty ? [] : prepared().breaches(of: claims, tenant, budget)
+    }
+
+    /// Warnings about `cannot reach` expectations that a workload would break by joining a bridge. Joining is never refused.
+    package func futureBreaches(of tenant: String) -> [String] {
+        var claims = claims(of: tenant).filter { !$0.reaches }
+        if claims.isEmpty { return [] }
+        var emptyGroups: Set<String> = []
+        for case .group(let path) in claims.flatMap({ [$0.from, $0.to] }) where securityGroups[path] != nil {
+            emptyGroups.insert(path.name)
+        }
+        for bridge in devices(of: tenant) where !emptyGroups.isEmpty {
+            emptyGroups.subtract(ports.ports(of: bridge).flatMap(security(of:)))
+        }
+        let future = withFutureWorkloads(of: tenant, groups: emptyGroups).prepared().breaches(
+            of: claims, tenant, Budget()
+        ).filter(\.isCertain)
+        claims.removeAll { claim in !future.contains { $0.expectation == claim.text } }
+        let broken = claims.isEmpty ? [] : prepared().breaches(of: claims, tenant, Budget()).map(\.expectation)
+        return future.filter { !broken.contains($0.expectation) }.map {
+            "warning: \($0.subject) would break when a workload joins: \($0.evidence); set security on the bridge, or add a rule"
+        }
+    }
+
+    private func claims(of tenant: String) -> [Claim] {
+        (expectations(of: tenant)?.claims ?? []).compactMap { text -> Claim? in
             guard var claim = Claim(text, in: tenant) else { return nil }
             claim.from = resolved(claim.from)
             claim.to = resolved(claim.to)
             return claim
         }
-        if claims.isEmpty { return [] }
+    }
+
+    private func breaches(of claims: [Claim], _ tenant: String, _ budget: Budget) -> [Breach] {
         let region = Region(Region.devices(around: devices(of: tenant), in: [self]), of: self)
         let spare = budget.copy()
         var results = test(claims, of: tenant, in: region, budget: budget)
@@ -117,9 +145,15 @@ extension Search {
         ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family).compactMap {
             way, passages in
             guard let passage = passages.first else { return nil }
-            let ends = [way.from, way.to].map { isForeign($0) ? "outside" : name(of: $0) }
+            let ends = [way.from, way.to].map {
+                isForeign($0) || $0 == way.from && Transit.isEntry(passage.probe.destination) ? "outside" : name(of: $0)
+            }
             let service = Service.words(Services(passage.probe.service..<passage.probe.service + 1))[0]
-            let packet = [way.from, way.to].contains(where: isForeign) ? service : "\(passage.probe.tuple)"
+            var packet = "\(passage.probe.tuple)"
+            if way.isThroughHost || Transit.isEntry(passage.probe.destination) {
+                packet = "\(service), a published port,"
+            }
+            if [way.from, way.to].contains(where: isForeign) { packet = service }
             let rules = passage.rules.filter { $0.tenant == tenant }.map { "; \($0.list), rule \($0.rule)" }.joined()
             return "\(packet) from \(ends[0]) reaches \(way.from == way.to ? "its neighbor" : ends[1])\(rules)"
         }.min()
@@ -131,7 +165,8 @@ extension Search {
             party.tenant == nil ? [nil] : terminals.filter { includes(party, $0) }.map(\.id)
         }
         var open: [[TerminalID?]: Services] = [:]
-        for (way, passages) in ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family) {
+        for (way, passages) in ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family)
+        where !way.isThroughHost {
             open[
                 [claim.from.tenant == nil ? nil : way.from, claim.to.tenant == nil ? nil : way.to], default: Services()
             ].formUnion(passages.usual.services)

@@ -62,6 +62,8 @@ final class ModelProber {
     let distinctions: [Tag: Distinctions]
     /// The gaps that probes have met.
     var gaps: Set<Gap> = []
+    /// Gaps that depend on where workloads run. Like moves, they leave expectations alone.
+    var notes: Set<Gap> = []
     private let budget: Budget
     private let state = ProbeState()
     private var simulator: Simulator
@@ -102,6 +104,7 @@ final class ModelProber {
                 else { return nil }
                 return Terminal(
                     machine: port, index, class: number, in: domain,
+                    awaitsLease: region.whole.assumptions.awaited[port.path] != nil,
                     inside: inside[port.path.device.tenant] ?? Addresses())
             }
             for terminal in own {

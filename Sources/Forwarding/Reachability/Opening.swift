@@ -90,7 +90,7 @@ extension Search {
             let isOfHosts = Transit.families.contains {
                 Transit.network($0).contains(partition.addresses[way.destination].samples[0])
             }
-            if way.isToDeclared, isOfHosts { to.addresses = Addresses() }
+            if isOfHosts { to.addresses = Addresses() }
             // A family that one of the machines lacks is no restriction worth telling.
             let machines = [way.isFromDeclared ? way.from : nil, way.isToDeclared ? way.to : nil].compactMap {
                 $0.flatMap { byID[$0] }
@@ -104,9 +104,10 @@ extension Search {
                     from: end(way.from, way.source, isDeclared: way.isFromDeclared, view), to: to,
                     services: passage.services,
                     families: lacking.union([passage.probe.source.family]), sourcePort: passage.probe.sourcePort,
-                    rules: passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map {
-                        "\($0.list), rule \($0.rule)"
-                    })
+                    rules: (way.isThroughHost ? ["a host publishes the port"] : [])
+                        + passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map {
+                            "\($0.list), rule \($0.rule)"
+                        })
                 rows[row, default: []].formUnion(users?(way, passage) ?? [])
             }
         }

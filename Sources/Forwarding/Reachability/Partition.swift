@@ -84,7 +84,9 @@ struct Partition {
                 let place = (version == 0 ? nil : places[port.path]) ?? machines.count
                 if place == machines.count { machines.append(Machine(path: port.path)) }
                 if versions.count > 1 { places[port.path] = place }
-                let mark = port.likeness(isNamed: named.contains(port.path))
+                let mark =
+                    port.likeness(isNamed: named.contains(port.path))
+                    &+ (region.whole.assumptions.leased[port.path]?.count ?? 0)
                 let numbers = port.addresses.map(\.address.number)
                 machines[place].isChanged = machines[place].firstMark != mark || machines[place].addresses != numbers
                 machines[place].firstMark = machines[place].firstMark ?? mark

@@ -22,10 +22,15 @@ package struct ReachAnswer: Codable, Sendable {
         budget: Budget = Budget()
     ) {
         revision = topology.revision
+        let topology = topology.prepared()
         let tenant = tenant ?? ([from, to].contains(.outside) ? from.tenant ?? to.tenant : nil)
         var found: Set<Gap> = []
-        for devices in Region.split(topology.devices(of: from.tenant ?? to.tenant ?? tenant), in: [topology])
-        where !budget.isSpent {
+        var regions = Region.split(topology.devices(of: from.tenant ?? to.tenant ?? tenant), in: [topology])
+        if from.tenant != nil, let server = to.tenant, !topology.outsideRouters.isEmpty {
+            // Published ports connect regions.
+            regions = [Region.devices(around: topology.devices(of: server) + regions.joined(), in: [topology])]
+        }
+        for devices in regions where !budget.isSpent {
             var region = Region(devices, of: topology)
             if let own = tenant ?? from.tenant ?? to.tenant, !budget.affords(region.weight) {
                 region = region.withoutNeighbors(of: own)
@@ -37,7 +42,7 @@ package struct ReachAnswer: Codable, Sendable {
             let search = Search(region, Partition([region], parties: [from, to]), tenant: tenant, budget: budget)
             items += search.openings(search.ways(from: from, to: to), for: viewer)
             if items.isEmpty, !budget.isSpent { obstacle = obstacle ?? search.obstacle(from: from, to: to) }
-            found.formUnion(search.takeGaps())
+            found.formUnion(search.takeGaps().union(search.prober.notes))
         }
         gaps = Set(found.union(budget.gaps).map { $0.text(for: viewer) }).sorted() + items.shorten()
     }
@@ -55,7 +60,7 @@ package struct Impact: Codable, Sendable {
         of keys: [ObjectKey], from before: Topology, to after: Topology, viewer: String?, budget: Budget = Budget(),
         connections: (Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
     ) {
-        let topologies = [before, after]
+        let topologies = [before.prepared(), after.prepared()]
         let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind != Expectations.kind }
         let groups = keys.filter { $0.kind == SecurityGroup.kind }.map { Party.group($0.path) }
         // Changes of groups and machines concern only connections of these machines.

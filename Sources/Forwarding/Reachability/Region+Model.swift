@@ -18,7 +18,8 @@ extension Region {
         for kind in [Chain.kind, PortGroup.kind, AddressGroup.kind, SecurityGroup.kind, Pool.kind] {
             for key in tenants.flatMap({ whole.keys(of: kind, tenant: $0) }) { model[key] = whole[key] }
         }
-        for router in routers { model.routers[router.path] = router }
+        for router in routers { model.routers[router.path] = router.publishingEverywhere }
+        model.assumptions = whole.assumptions
         for bridge in bridges {
             var plain = Bridge(path: bridge.path)
             plain.isEnabled = bridge.isEnabled
@@ -34,7 +35,7 @@ extension Region {
             }
         }
         TunnelKeys.assign(&model)
-        return model.withOutside(on: Self.host)
+        return model.withOutside(on: Self.host).withEntryAddresses(on: Self.host, bypassesContainers: false) { _ in [] }
     }
 
     /// Whether a link leads to a device that the region lacks, as that of a single manifest may.
@@ -59,6 +60,7 @@ extension Region {
         plain.allowed = port.allowed
         plain.filters = port.filters
         plain.granted = port.granted
+        plain.published = port.published
         return plain
     }
 }

@@ -15,6 +15,7 @@ struct Region {
     private(set) var machines: [Port] = []
     /// Those that bridges and ports name.
     private(set) var networks: Set<Prefix> = []
+    private(set) var published: [PublishedEntry] = []
     /// The `allowed` of ports in security groups, by bridge.
     private var allowed: [DevicePath: Set<Prefix>] = [:]
 
@@ -63,6 +64,7 @@ struct Region {
                 }
             }
         }
+        published = findPublished()
     }
 
     /// The part that belongs to a tenant and to those it is directly linked to, such as its provider. Other links dangle.
@@ -119,7 +121,10 @@ struct Region {
         routers.flatMap { router in
             let tenant = router.path.tenant
             var found = router.translation.floating.map { (tenant, Addresses(addresses: [$0.address]), [$0.target]) }
-            for virtual in router.translation.virtual + whole.publishedAddresses(of: router) {
+            for entry in published where entry.router == router.path {
+                found.append((tenant, Addresses(addresses: entry.service.entries), entry.servers))
+            }
+            for virtual in router.translation.virtual {
                 let members = whole.pools[DevicePath(tenant: tenant, name: virtual.pool)]?.members ?? []
                 found.append((tenant, Addresses(addresses: [virtual.address]), members.map(\.address)))
             }
@@ -133,6 +138,29 @@ struct Region {
             }
             return found
         }
+    }
+
+    /// The sets of addresses that filters compare sources and destinations with, on the way to a workload.
+    var ruleAddresses: (sources: [Addresses], destinations: [Addresses]) {
+        guard whole.assumptions.hidesClients || !whole.assumptions.awaited.isEmpty else { return ([], []) }
+        let rules =
+            conditions
+            + all(\.securityGroups).flatMap { group in
+                group.inward.map { (group.path.tenant, $0.condition(isInward: true) { $0 }) }
+            }
+        func sets(_ networks: KeyPath<Condition, Match<Set<Prefix>>?>, _ group: KeyPath<Condition, Match<String>?>)
+            -> [Addresses]
+        {
+            rules.flatMap { tenant, rule in
+                [
+                    rule[keyPath: networks]?.value,
+                    rule[keyPath: group].flatMap {
+                        whole.addressGroups[DevicePath(tenant: tenant, name: $0.value)]?.members
+                    },
+                ]
+            }.compactMap { $0.map(Addresses.init(networks:)) }
+        }
+        return (sets(\.sources, \.sourceGroup), sets(\.destinations, \.destinationGroup))
     }
 
     /// Every set of addresses that a decision can depend on, except the addresses of single machines.

@@ -14,6 +14,8 @@ struct Way: Hashable {
     /// Whether the client and the server are machines with addresses of their ports.
     var isFromDeclared: Bool
     var isToDeclared: Bool
+    /// Whether the client is a workload that connects to a published port.
+    var isThroughHost = false
 }
 
 /// The services that the same rules open on a way.
@@ -101,9 +103,13 @@ struct Search {
             ? [] : terminals.filter { if case .trunk = $0.port.vlan { true } else { false } }
         noteGaps(of: clients + servers + trunks, hasStrangers: from.tenant == nil)
         var found: [Way: [OpenServices]] = [:]
+        notePublishedGaps(of: servers, hasStrangers: from.tenant == nil)
+        if from.tenant != nil, to.tenant != nil {
+            found = waysThroughHosts(from: clients, in: from, to: to, destinations: all, Services(services), family)
+        }
         var pairs = 0
         for client in clients where !budget.isSpent {
-            let published = client.port.path.isOutside ? published(by: client.port.path.device) : nil
+            let published = client.port.path.isOutside ? published(by: client.port.path.device, to: to) : nil
             for (source, address) in sources(of: client, in: from) where family ?? address.family == address.family {
                 for destination in isFocused(client.id) ? all : focused {
                     if budget.isSpent { return found }
@@ -114,7 +120,8 @@ struct Search {
                         let target = partition.addresses[destination].samples.first(where: {
                             $0 != address && !client.declared.contains($0)
                         }),
-                        target.family == address.family
+                        target.family == address.family,
+                        published != nil || region.published.isEmpty || !Transit.contains(Prefix(target))
                     else { continue }
                     let asked =
                         published.map { ($0[target] ?? Services()).intersection(Services(services)) }
@@ -136,7 +143,7 @@ struct Search {
     }
 
     /// Probes the first service, then the first that may fare differently, and so on. The same for source ports.
-    private func walk(
+    func walk(
         _ start: FirstPacket, _ services: Services, from client: Terminal,
         _ take: (ProbeResult.Arrival, () -> OpenServices) -> Void
     ) {
@@ -184,7 +191,7 @@ struct Search {
                 || server?.leadsOutside == true && !arrival.isDeclared
         case .network(let network):
             let isTranslated = arrival.isDeclared && !isForeign(arrival.at) && redirected.contains(asked.number)
-            return network.contains(asked)
+            return network.contains(asked) || Transit.isEntry(asked) && namesHosts(party)
                 || isTranslated && asked.family == network.family
                     && server?.declared.contains(where: network.contains) == true
         default: return server.map { includes(party, $0) } ?? false
@@ -207,6 +214,7 @@ struct Search {
     private func destinations(of servers: [Terminal], _ party: Party) -> [Int] {
         var found = servers.contains { !$0.beyond.isEmpty } ? .routed : Addresses(servers.flatMap(\.addresses.ranges))
         if case .network(let network) = party { found = Addresses(networks: [network]) }
+        if namesHosts(party) { found.formUnion(Addresses(networks: Transit.families.map(Transit.entryNetwork))) }
         var before: Addresses?
         while exchange(&before, with: found) != found, budget.take(redirections.count / 4) {
             for redirection in redirections where redirection.to.contains(where: { found.contains($0.number) }) {
@@ -214,30 +222,6 @@ struct Search {
             }
         }
         return partition.addressClasses(in: found)
-    }
-
-    /// All that hosts send into a router: the targets of published ports.
-    private func published(by path: DevicePath) -> [IPAddress: Services] {
-        guard let router = region.whole.routers[path] else { return [:] }
-        var targets = router.publications.map { publication in
-            let machine = publication.machine(behind: path).flatMap { region.whole.ports[$0] }
-            return (
-                publication.published,
-                machine?.addresses.map(\.address) ?? Transit.pools(of: router)[publication.pool ?? ""] ?? []
-            )
-        }
-        for server in terminals
-        where !server.port.published.isEmpty && region.whole.outsideRouter(of: server.port.path.device)?.path == path {
-            targets += server.port.published.map { ($0, server.declared) }
-        }
-        var found: [IPAddress: Services] = [:]
-        for (ports, addresses) in targets {
-            let first = Service.number(ports.transport.number, port: ports.target)
-            for address in addresses {
-                found[address, default: Services()].insert(contentsOf: first..<first + Int(ports.count))
-            }
-        }
-        return found
     }
 
     private func noteGaps(of ends: [Terminal], hasStrangers: Bool) {
@@ -269,7 +253,7 @@ extension [OpenServices] {
     var usual: [OpenServices] { filter { $0.probe.sourcePort == FirstPacket.usualPort } }
 
     /// The usual source port comes first, so others add only what it can't open.
-    fileprivate mutating func add(_ passage: OpenServices) {
+    mutating func add(_ passage: OpenServices) {
         var passage = passage
         if passage.probe.sourcePort != FirstPacket.usualPort { passage.services.subtract(services) }
         guard let first = passage.services.ranges.first else { return }

@@ -92,12 +92,15 @@ extension Terminal {
         if !port.path.isOutside { beyond.formUnion(Addresses(networks: routed)) }
     }
 
-    init(machine port: Port, _ index: PortIndex, class number: Int, in domain: BroadcastDomain, inside: Addresses) {
+    init(
+        machine port: Port, _ index: PortIndex, class number: Int, in domain: BroadcastDomain, awaitsLease: Bool,
+        inside: Addresses
+    ) {
         self.init(id: .machines(number), port: port, index: index, gateways: domain.gateways)
         let networks = declared.isEmpty ? Array(domain.networks) : port.addresses.map(\.network)
         onLink = networks.isEmpty ? .routed : Addresses(networks: networks)
         spare = Addresses(networks: port.allowed.map(\.prefix))
-        if declared.isEmpty { spare.formUnion(onLink) }
+        if declared.isEmpty || awaitsLease { spare.formUnion(onLink) }
         spare.subtract(Addresses(addresses: networks.flatMap(\.unusable)))
         for route in domain.routes where route.gateway.map(declared.contains) ?? !spare.isEmpty {
             let all = Addresses(networks: [route.destination])

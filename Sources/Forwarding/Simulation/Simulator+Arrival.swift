@@ -11,14 +11,14 @@ extension Simulator {
     /// Hosts put a port's move in force one after another. Packets for a port that has moved are sent on to its new host, but
     /// only once (``TunnelKeys/sentOn``).
     package mutating func simulateArrival(_ packet: borrowing SimulatedPacket, key tunnelKey: UInt32) {
+        if let pass = packet.key.trackingPass { return simulateLookedUp(packet, pass) }
         begin(packet)
         verdict.mask.include(.inPort)
         verdict.mask.include(.tunnelID)
         if let index = fabric.tables.portOfKey.first(UInt64(tunnelKey & ~TunnelKeys.sentOn)) {
             arrive(at: index, key: tunnelKey)
         } else if let port = fabric.port(ofTrackedKey: tunnelKey & ~TunnelKeys.sentOn) {
-            arrive(at: port.value, key: tunnelKey)
-            if verdict.outputs.first?.destination == .local(port) { trackArrival(at: portRecords[Int(port.value)]) }
+            arriveTracked(packet, at: port, key: tunnelKey)
         } else if let index = fabric.tables.bridgeOfKey.first(UInt64(tunnelKey)) {
             arriveFlooded(on: index, packet)
         } else {
@@ -27,7 +27,7 @@ extension Simulator {
         finish()
     }
 
-    private mutating func arrive(at index: Int32, key tunnelKey: UInt32) {
+    mutating func arrive(at index: Int32, key tunnelKey: UInt32) {
         let wasSentOn = tunnelKey & TunnelKeys.sentOn != 0
         let port = portRecords[Int(index)]
         depend(on: port.tag)

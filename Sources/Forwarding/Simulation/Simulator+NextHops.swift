@@ -122,7 +122,7 @@ extension Simulator {
 
 extension FlowKey {
     /// The key with the addresses and ports of a reply.
-    fileprivate var reversed: FlowKey {
+    var reversed: FlowKey {
         var key = self
         (key.ipSourceWords, key.ipDestinationWords) = (ipDestinationWords, ipSourceWords)
         (key.sourcePort, key.destinationPort) = (destinationPort, sourcePort)

@@ -86,7 +86,7 @@ extension Simulator {
         // 8. Filters
         let place = FilterContext(inPort: index, outPort: -1, device: device)
         if port.sentChain >= 0 {
-            guard passes(groups: port.sentChain, place, at: index, packet) else { return }
+            guard passes(port.sentChain, place, at: index, packet) else { return }
         }
         guard passes(port.inbound, place, at: index, packet) else { return }
         // 9. Device
@@ -119,7 +119,7 @@ extension Simulator {
         if port.receivedChain >= 0, !isFromBridge {
             let place = FilterContext(inPort: from, outPort: index, device: bridgeRecords[Int(port.device)].tag)
             noteGroups(port)
-            guard passes(groups: port.receivedChain, place, at: index, packet) else { return noteBlocked() }
+            guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
         }
         if unvouched != 0 { vouch(by: port) }
         // D. Mirrors

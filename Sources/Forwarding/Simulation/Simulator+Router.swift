@@ -127,7 +127,14 @@ extension Simulator {
         let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
         translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }
-        let destination = router.translation < 0 ? destination : key.ipDestination
+        var destination = destination
+        if router.translation >= 0, let view = fabric.tables.policy.translations[Int(router.translation)] {
+            guard
+                let next = view.pointee.publishes
+                    ? routePublished(asked: destination, index, root: root, view) : key.ipDestination
+            else { return }
+            destination = next
+        }
         // Filters decide which clients reach a member, but must not stop health checks.
         guard isCheck(from: port) || passes(router.inbound, place, at: index, packet) else { return }
         depend(on: router.routesTag)
@@ -141,7 +148,7 @@ extension Simulator {
         let learned = fabric.learned.routers.isEmpty ? nil : LearnedLookup(fabric, router.tag, destination)
         // The result depends on both lookups, so match the bits that either has read.
         let bits = rounded(max(staticMatch.bits, learned?.match.bits ?? 0), width)
-        verdict.mask.includeDestination(prefix: bits)
+        if destination == key.ipDestination { verdict.mask.includeDestination(prefix: bits) }
         depend(
             on:
                 bits < Tag.routeBits(destination.family)
@@ -187,7 +194,8 @@ extension Simulator {
         let destination = key.ipDestination
         let isReply = key.etherDestination != .zero
         var next: (port: Int32, address: IPAddress)?
-        if destination.v6?.isLinkLocal == true {
+        // A client of a published port may have an address that the router routes elsewhere.
+        if destination.v6?.isLinkLocal == true || isReply && portRecords[Int(index)].isOutside {
             if !isReply { next = (index, destination) }
         } else if let route = ownRoute(to: destination, from: index) {
             next = (route.port, route.gateway.isUnspecified ? destination : route.gateway)
@@ -405,6 +413,7 @@ extension Simulator {
 
     /// Identifies the packet's flow, the same on every host. The verdict then matches all fields that it is made of.
     mutating func flowHash() -> UInt64 {
+        _ = obstruct(.equalRoutes)
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
         verdict.mask.include(.ipProtocol)

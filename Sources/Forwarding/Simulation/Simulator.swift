@@ -41,6 +41,15 @@ package struct SimulatedPacket: ~Escapable {
         self.bytes = bytes
         self.length = length
     }
+
+    /// A packet of which only the key is known.
+    @_lifetime(immortal)
+    package init(_ key: FlowKey) {
+        var layout = PacketLayout()
+        layout.networkLength = 20
+        (self.key, self.layout, length) = (key, layout, 0)
+        bytes = RawSpan()
+    }
 }
 
 /// Simulates a packet's whole path through the virtual bridges, routers and links, on the host where it came in. Pure: reads only
@@ -56,6 +65,10 @@ package struct Simulator: ~Copyable {
     package var isTracing = false
     /// `nil` for real packets.
     package var choices: Choices?
+    /// Whether the sender opens so many connections that flows must serve all of them. Source port bits then choose pool members.
+    package var isSenderBusy = false
+    /// The target of an entry that an earlier packet committed while this one waited for the node.
+    package var committedTarget: UInt32?
     /// Lower while the sender's tenant has used up its share.
     package var maxRuleSteps = SimulationLimits.ruleSteps
     /// The steps that the last simulation took.
@@ -130,9 +143,9 @@ package struct Simulator: ~Copyable {
     /// Whether several copies of the packet are being sent. None of them may then cause an ICMP error.
     var isFlooding = false
     /// See `Simulator+Tracking.swift`.
-    var assumed: AssumedState?
-    /// Whether the chain that is being evaluated is of a machine's security groups.
-    var isInGroups = false
+    var assumed: Assumption?
+    /// See `Simulator+Published.swift`.
+    var published: PublishedClient?
 
     package init(fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope()) {
         self.scope = scope
@@ -160,10 +173,12 @@ package struct Simulator: ~Copyable {
 
     /// Simulates a packet that came in at an exterior port of this host.
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
-        if packet.key.ipProtocol == IPProtocol.tcp, !scope.zones.isEmpty, simulateTracked(packet, at: port) { return }
+        if let pass = packet.key.trackingPass, pass.kind != .sent { return simulateLookedUp(packet, pass) }
+        if !scope.zones.isEmpty, let zone = scope.zones[portRecords[Int(port.value)].tag] {
+            return simulateTracked(packet, at: port, zone: zone)
+        }
         walk(packet, at: port)
-        if packet.key.foundZone != nil { verdict.mask.include(.recirculationID) }
-        if scope.isAllowed, !verdict.connections.isEmpty { showToTables(from: port) }
+        if packet.key.recirculationID != 0 { includePass(at: port) }
     }
 
     @inline(__always)
@@ -224,6 +239,7 @@ package struct Simulator: ~Copyable {
         portsEnteredByAll = 0
         (ruleSteps, lostCopies) = (0, 0)
         quoted = nil
+        published = nil
         queryID = nil
         translating.view = -1
         if !answered.isEmpty { answered = [] }

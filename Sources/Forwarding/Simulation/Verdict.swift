@@ -31,8 +31,8 @@ package struct Verdict: Sendable {
     package internal(set) var connections: [ConnectionUse] = []
     /// Translated connections that the packet belongs to. New ones begin with this packet, and there are none if it is dropped.
     package internal(set) var translations: [TranslationUse] = []
-    /// Steps in the datapath's table of connections, ahead of the outputs.
-    package internal(set) var tracking: [Tracking] = []
+    /// `nil` unless the packet passes the datapath's connection table.
+    package internal(set) var tracking: Tracking?
     /// Whether a hash chose among equal next hops, because no row named one.
     package internal(set) var lacksNextHop = false
     /// State that this host lacks and another host may have. If nothing else lets the packet through, it may wait for that state.
@@ -134,7 +134,7 @@ package struct Verdict: Sendable {
         learned.clear()
         connections.clear()
         translations.clear()
-        tracking.clear()
+        if case .some = tracking { tracking = nil }
         lacksNextHop = false
         missed.clear()
         edit = nil

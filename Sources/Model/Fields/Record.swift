@@ -171,6 +171,8 @@ package struct Spelling: Sendable {
     var manifest: Values
     var api: Values
     var short: String?
+    /// Chooses another field than `short` by the text of the single value.
+    package var shortByText: (@Sendable (String) -> String?)?
     package private(set) var body: String?
 
     package static let lists = Spelling(manifest: .lists, api: .lists)
@@ -191,7 +193,9 @@ package struct Spelling: Sendable {
     }
 
     func expand(_ value: Value) -> Value {
-        guard let key = body ?? (value.isObject ? nil : short) else { return value }
+        guard let key = body ?? (value.isObject ? nil : value.text.flatMap { shortByText?($0) } ?? short) else {
+            return value
+        }
         return Value(.object([.init(key, value)]), at: value.position)
     }
 

@@ -4,7 +4,7 @@ import Wire
 
 /// A host's own connection to a bridge: a veth pair with one end bound to a port, and the host's addresses on the other.
 package struct HostLeg: Sendable {
-    package static let owner = "attach"
+    package static let owner = Port.attachmentOwner
     package static let prefix = "sel-leg"
     package let boundInterface: String
     package let interface: String

@@ -30,7 +30,34 @@ extension Topology {
                 found.append("\(router.path): publishes on \(host), which is no host")
             }
         }
+        found += tenants.flatMap(transitRules)
         return found.sorted().prefix(10).map { "warning: \($0)" }
+    }
+
+    /// Objects that name the addresses which version 0.4.0 gave the clients of published ports.
+    private func transitRules(of tenant: String) -> [String] {
+        var named: [(key: ObjectKey, networks: [Prefix])] = addressGroups.values(of: tenant).map {
+            ($0.key, Array($0.members))
+        }
+        named += chains.values(of: tenant).map { chain in
+            (
+                chain.key,
+                chain.rules.flatMap { [$0.condition.sources, $0.condition.destinations].flatMap { $0?.value ?? [] } }
+            )
+        }
+        for group in securityGroups.values(of: tenant) {
+            for case .networks(let networks) in group.inward.map(\.remote) {
+                named.append((group.key, Array(networks)))
+            }
+        }
+        guard outsideRouters.contains(where: { $0.path.tenant == tenant }) else { return [] }
+        return Set(
+            named.compactMap { key, networks in
+                networks.filter(Transit.contains).min().map {
+                    "\(key): \($0) matches clients of published ports whatever their address; name the clients' real networks instead"
+                }
+            }
+        ).sorted()
     }
 
     /// Settings that `outside` would supply.

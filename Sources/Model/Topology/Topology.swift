@@ -20,6 +20,9 @@ public struct Topology: Sendable, Equatable {
     /// Objects of kinds that have no property of their own.
     var objects: [ObjectKind: NamedTable<TopologyObject>] = [:]
 
+    /// Empty, except in the copy that an analysis works on.
+    package var assumptions = AnalysisAssumptions()
+
     package static let addressesPerPort = 64
     package static let routesPerRouter = 10_000
 

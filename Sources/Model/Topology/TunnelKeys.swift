@@ -14,14 +14,29 @@ package enum TunnelKeys {
     /// disagree about the port's location.
     package static let sentOn: UInt32 = 0x80_0000
 
-    /// Set in a port's key for segments of connections that the datapaths track. Clusters of ``trackingFormat`` hand out no
-    /// keys with this bit. Those that they handed out before keep their meaning.
-    package static let tracked: UInt32 = 0x40_0000
-    /// The first format of commands whose nodes all know ``tracked``.
-    package static let trackingFormat: UInt8 = 7
+    /// The first command format whose nodes all know ``Tracked`` and the entry addresses of published ports.
+    package static let trackingFormat: UInt8 = 11
 
-    /// The last key that a cluster hands out.
-    package static func last(inFormat format: UInt8) -> UInt32 { format < trackingFormat ? last : last - tracked }
+    /// Bits that are added to a port's key for packets that the datapaths track. Keys that a cluster assigned with these bits in an
+    /// earlier format keep their meaning.
+    package enum Tracked: UInt32, CaseIterable, Sendable {
+        case request = 0x20_0000
+        /// A request that came in by a published port of the sending host. Version 0.4.0 sends all tracked packets with this bit.
+        case published = 0x40_0000
+        case reply = 0x60_0000
+
+        package static let mask: UInt32 = 0x60_0000
+    }
+
+    /// Added to a server's key to return a published request to its host, because the source port is in use.
+    package static let returned = Tracked.published.rawValue | sentOn
+
+    package static func isReturned(_ key: UInt32) -> Bool { key & (Tracked.mask | sentOn) == returned }
+
+    /// The last key that a cluster assigns.
+    package static func last(inFormat format: UInt8) -> UInt32 {
+        format < 7 ? last : format < trackingFormat ? 0x3f_ffef : 0x0f_ffef
+    }
 
     /// The key of tunnel liveness probes.
     package static let probe: UInt32 = 0x00_0001

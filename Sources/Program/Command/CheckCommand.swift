@@ -56,6 +56,9 @@ struct CheckCommand: ReportingCommand {
     private static func testExpectations(of manifest: Manifest) throws(ManifestError) {
         let breaches = manifest.tenants.sorted().flatMap { manifest.topology.breaches(of: $0) }
         for breach in breaches where !breach.isCertain { note("\(manifest.file): warning: \(breach.text)") }
+        for warning in manifest.tenants.sorted().flatMap(manifest.topology.futureBreaches) {
+            note("\(manifest.file): \(warning)")
+        }
         let mistakes = breaches.filter(\.isCertain).map {
             Problem($0.subject, "is broken: \($0.evidence)", remedy: "change the network or the expectation")
         }

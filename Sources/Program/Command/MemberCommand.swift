@@ -24,6 +24,7 @@ struct MemberCommand: ReportingCommand {
               selvage member shop/www 10.0.1.12:8080 --state drain --wait
               selvage member shop/www 10.0.1.14:8080 --add --weight 2
               selvage member shop/www 10.0.1.12:8080 --remove
+              selvage member shop/www 'group web:8080' --add
 
             \(ExitStatus.help)
             """)
@@ -34,7 +35,7 @@ struct MemberCommand: ReportingCommand {
     @Argument(help: "The pool, as tenant/pool. Omit to show all pools.") var pool: String?
     @Argument(
         help:
-            "The member: its address, with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
+            "The member: an address, BRIDGE/PORT, a name or alias of ports, or 'group NAME'; with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
     )
     var address: String?
     @Option(help: "up, drain (only sticky clients) or down (no new connections).") var state: String?
@@ -80,7 +81,7 @@ struct MemberCommand: ReportingCommand {
     private func show(_ pool: String) async throws {
         let members = try await members(of: pool)
         try output.show(members) {
-            output.table(Self.columns, members.flatMap(Self.rows), none: "no members")
+            table(Self.columns, members.flatMap(Self.rows), none: "no members")
             // Scripts read lines of members.
             if isatty(STDOUT_FILENO) == 1 { print(lines: "\n\(Self.summary(members))") }
         }
@@ -94,16 +95,28 @@ struct MemberCommand: ReportingCommand {
         try output.show(pools) {
             let rows = pools.flatMap { one in
                 let rows = one.members.flatMap(Self.rows)
-                return (rows.isEmpty ? [["", "", "", "", "", "no members", "", ""]] : rows).map { [one.pool] + $0 }
+                return (rows.isEmpty ? [["", "", "", "", "", "no members", "", "", ""]] : rows).map { [one.pool] + $0 }
             }
-            output.table(["POOL"] + Self.columns, rows, none: "no pools")
+            table(["POOL"] + Self.columns, rows, none: "no pools")
         }
+    }
+
+    /// The last cell of each row is the member's port. Its column appears only for pools with selectors.
+    private func table(_ columns: [String], _ rows: [[String]], none: String) {
+        guard rows.contains(where: { $0.last != "" }) else {
+            return output.table(columns, rows.map { $0.dropLast() }, none: none)
+        }
+        output.table(columns + ["WORKLOAD"], rows, none: none)
     }
 
     private static func rows(_ one: MemberAnswer) -> [[String]] {
         let known = [name(one.member), one.member["weight"]?.text ?? "1", one.member["state"]?.text ?? "up"]
-        if one.views.isEmpty { return [known + ["", "", "no router sends it connections", "", ""]] }
-        return one.views.map { known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)"] }
+        if one.views.isEmpty {
+            return [known + ["", "", "no router sends it connections", "", "", one.workload ?? ""]]
+        }
+        return one.views.map {
+            known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)", one.workload ?? ""]
+        }
     }
 
     /// Summarizes how many members accept new clients.
@@ -116,16 +129,13 @@ struct MemberCommand: ReportingCommand {
     }
 
     private func change(_ member: String, of pool: String) async throws {
-        let (address, port) = try parse(member)
+        var new = try parse(member).value(.api)
         let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
         var resource: Value = try await client.value("GET", path)
         var members = resource["members"]?.items ?? []
-        let place = members.firstIndex {
-            $0["address"]?.text == "\(address)" && $0["port"] == port.map(Value.integer)
-        }
+        let place = members.firstIndex { Self.name($0) == Self.name(new) }
         if add {
             if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
-            var new = PoolMember(address, port: port.map { UInt16($0) }).value(.api)
             (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
             members.append(new)
         } else {
@@ -160,18 +170,32 @@ struct MemberCommand: ReportingCommand {
     }
 
     private static func name(_ member: Value) -> String {
-        let address = member["address"]?.text ?? ""
+        let group = member["group"]?.text.map { "group \($0)" }
+        let address = ["address", "workload", "alias"].compactMap { member[$0]?.text }.first ?? group ?? ""
         guard let port = member["port"]?.text else { return address }
         return address.contains(":") ? "[\(address)]:\(port)" : "\(address):\(port)"
     }
 
-    private func parse(_ member: String) throws -> (IPAddress, Int?) {
-        if let address = IPAddress(member) { return (address, nil) }
-        if let colon = member.lastIndex(of: ":"), let port = UInt16(member[member.index(after: colon)...]), port > 0 {
-            let text = member[..<colon]
-            let bare = text.hasPrefix("[") && text.hasSuffix("]") ? text.dropFirst().dropLast() : text
-            if let address = IPAddress(String(bare)) { return (address, Int(port)) }
+    private func parse(_ text: String) throws -> PoolMember {
+        if let address = IPAddress(text) { return PoolMember(address) }
+        var (member, name) = (PoolMember.blank, text)
+        if let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]), port > 0 {
+            (member.port, name) = (port, String(text[..<colon]))
         }
-        throw Complaint("\(member): write 10.0.1.12, 10.0.1.12:8080 or [fd00::12]:8080", ExitStatus.usage)
+        if let address = IPAddress(
+            name.hasPrefix("[") && name.hasSuffix("]") ? String(name.dropFirst().dropLast()) : name)
+        {
+            member.address = address
+        } else if name.contains(":") || !name.contains(where: \.isLetter) {
+            throw Complaint(
+                "\(text): write 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080", ExitStatus.usage)
+        } else if name.hasPrefix("group ") {
+            member.group = String(name.trimmingPrefix("group "))
+        } else if name.contains("/") {
+            member.workload = name
+        } else {
+            member.alias = String(name.trimmingPrefix("alias "))
+        }
+        return member
     }
 }

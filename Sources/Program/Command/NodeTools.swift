@@ -18,6 +18,7 @@ struct TraceCommand: ReportingCommand {
 
             Examples:
               selvage trace vm1 sql1 tcp 5432
+              selvage trace outside 192.0.2.2 tcp 80 from 198.51.100.10
               selvage trace acme/web/vm1 'icmp to 10.0.2.21'
               selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
               selvage trace acme/web/vm1 'udp to 10.0.2.21:53 ttl 1'
@@ -28,7 +29,10 @@ struct TraceCommand: ReportingCommand {
 
     @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "Port where the packet arrives, as tenant/device/port or a unique end of that.") var port: String
+    @Argument(
+        help:
+            "Port where the packet arrives, as tenant/device/port or a unique end of that; outside for a published port."
+    ) var port: String
     @Argument(help: "The packet, similar to tcpdump's output.") var packet: [String]
 
     func perform() async throws {

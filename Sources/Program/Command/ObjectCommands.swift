@@ -92,7 +92,7 @@ struct GetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "List objects of a kind, or show one.",
         discussion: """
-            Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")) (or in the singular), nodes, routes, leases and vips.
+            Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")) (or in the singular), nodes, routes, leases, vips and published.
 
               selvage get ports --tenant acme
               selvage get port acme/web/vm1 -o yaml

@@ -41,8 +41,10 @@ extension Trigger {
     static let topologyChanged = Trigger("topology")
     /// The agent has applied other hosts or zones.
     static let tunnelsChanged = Trigger("tunnels")
-    /// What this host adds to the topology changed: captures, or monitor ports of unreachable hosts.
+    /// What this host adds to the topology changed: captures, leases, or monitor ports of unreachable hosts.
     static let localTopologyChanged = Trigger("local topology")
+    /// The members that pools have on this host changed.
+    static let membersChanged = Trigger("pool members")
     /// Nodes or secrets of the cluster changed, or a node restarted.
     static let clusterChanged = Trigger("cluster")
     /// The cluster's flow state keys changed.

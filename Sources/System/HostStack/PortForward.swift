@@ -17,6 +17,10 @@ package struct PortForward: Sendable, Equatable {
     package var mark: UInt32
     /// The interface that leads to the target.
     package var link = ""
+    /// The router's address that the host translates to in place of the target, with unchanged ports.
+    package var entry: IPAddress?
+    /// The clients that go by ``entry``; `nil`: all. Others go straight to the target.
+    package var entryClients: [Prefix]?
 
     package init(
         ipProtocol: UInt8, address: IPAddress?, ports: ClosedRange<UInt16>, target: IPAddress, targetPort: UInt16,
@@ -50,7 +54,9 @@ extension TrackedConnection {
             $0.takes(original.destination, ipProtocol: original.ipProtocol, port: original.destinationPort)
         }
         guard let forward else { return isOurs }
-        return mark & HostMark.mask != forward.mark || reply.source != forward.target
-            || reply.sourcePort != forward.targetPort(of: original.destinationPort)
+        // Connections from before an upgrade go straight to the target, too.
+        let (actual, asked) = ((reply.source, reply.sourcePort), original.destinationPort)
+        return mark & HostMark.mask != forward.mark
+            || actual != (forward.entry, asked) && actual != (forward.target, forward.targetPort(of: asked))
     }
 }

@@ -39,33 +39,60 @@ package struct ConntrackNetlink {
         try socket.request(&request, "delete a tracked connection")
     }
 
-    /// Adds an established connection, with either SNAT or DNAT.
+    /// Adds an established connection for five seconds.
     ///
     /// - Parameter zone: of the original direction only.
     package func add(_ original: ConnectionTuple, translatedTo new: ConnectionTuple, zone: UInt16, mark: UInt32) throws
     {
-        var request = Entry.message(1 << 8, family: Self.number(original.family))  // IPCTNL_MSG_CT_NEW
+        var entry = Entry()
+        (entry.original.zone, entry.mark, entry.secondsLeft) = (zone, mark, 5)
+        entry.tcpState = 3  // TCP_CONNTRACK_ESTABLISHED
+        try add(original, translatedTo: new, entry)
+    }
+
+    /// Adds a connection whose TCP windows aren't checked.
+    ///
+    /// - Parameter entry: has everything but the tuples.
+    package func add(_ original: ConnectionTuple, translatedTo new: ConnectionTuple, _ entry: TrackedConnection) throws
+    {
+        var request = Entry.message(Entry.new, family: Self.number(original.family))
         request.flags = 0x600  // NLM_F_CREATE | NLM_F_EXCL
-        Self.append(original, as: .original, zone: zone, to: &request)
+        Self.append(original, as: .original, zone: entry.original.zone, to: &request)
         Self.append(original.reversed, as: .reply, to: &request)
-        request.attribute(Entry.Attribute.timeout.rawValue, UInt32(5).bigEndian)
-        request.attribute(Entry.Attribute.mark.rawValue, mark.bigEndian)
-        let isSource = new.source != original.source
-        // CTA_NAT_SRC or CTA_NAT_DST, with the lowest address and port of a range.
-        request.nest((isSource ? 6 : 13) | Entry.nested) { nat in
-            nat.attribute(new.family == .ipv4 ? 1 : 4, bytes: (isSource ? new.source : new.destination).bytes)
-            nat.nest(3 | Entry.nested) { $0.attribute(1, (isSource ? new.sourcePort : new.destinationPort).bigEndian) }
+        request.attribute(Entry.Attribute.timeout.rawValue, entry.secondsLeft.bigEndian)
+        request.attribute(Entry.Attribute.mark.rawValue, entry.mark.bigEndian)
+        if entry.zone != 0 { request.attribute(Entry.Attribute.zone.rawValue, entry.zone.bigEndian) }
+        if entry.labels != (0, 0) {
+            withUnsafeBytes(of: entry.labels) { request.attribute(Entry.Attribute.labels.rawValue, bytes: $0) }
+        }
+        // IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED.
+        if entry.isAnswered { request.attribute(Entry.Attribute.status.rawValue, UInt32(0b1110).bigEndian) }
+        // CTA_NAT_SRC and CTA_NAT_DST. Both are set, or the kernel would resolve a clash by another port.
+        for (type, address, port) in [(6, new.source, new.sourcePort), (13, new.destination, new.destinationPort)]
+        where new != original {
+            request.nest(UInt16(type) | Entry.nested) { nat in
+                nat.attribute(new.family == .ipv4 ? 1 : 4, bytes: address.bytes)
+                nat.nest(3 | Entry.nested) { $0.attribute(1, port.bigEndian) }
+            }
         }
         if original.ipProtocol == IPProtocol.tcp {
             request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
-                // TCP_CONNTRACK_ESTABLISHED, and IP_CT_TCP_FLAG_BE_LIBERAL for replies.
                 info.nest(1 | Entry.nested) { tcp in
-                    tcp.attribute(1, UInt8(3))
-                    tcp.attribute(5, bytes: [8, 8])
+                    tcp.attribute(1, entry.tcpState)
+                    // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions.
+                    for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [8, 8]) }
                 }
             }
         }
         try socket.request(&request, "add a tracked connection")
+    }
+
+    package func update(_ tuple: ConnectionTuple, zone: UInt16, addingMark bits: UInt32, seconds: UInt32?) throws {
+        var request = Self.request(Entry.new, tuple, zone)
+        request.attribute(Entry.Attribute.mark.rawValue, bits.bigEndian)
+        request.attribute(Entry.Attribute.markMask.rawValue, bits.bigEndian)
+        if let seconds { request.attribute(Entry.Attribute.timeout.rawValue, seconds.bigEndian) }
+        try socket.request(&request, "update a tracked connection")
     }
 
     /// Visits the entries with a mark.
@@ -76,13 +103,13 @@ package struct ConntrackNetlink {
         try socket.walk(request, "list tracked connections") { if let entry = Entry($0) { body(entry) } }
     }
 
-    /// - Parameter seconds: in the order of `CTA_TIMEOUT_TCP_*`.
-    package func setTCPTimeouts(_ name: String, _ family: AddressFamily, seconds: [UInt32]) throws {
+    /// - Parameter seconds: in the order of the protocol's `CTA_TIMEOUT_*`.
+    package func setTimeouts(_ name: String, _ family: AddressFamily, ipProtocol: UInt8, seconds: [UInt32]) throws {
         var request = NetlinkMessage(type: Self.setTimeouts, flags: 0x500)  // NLM_F_CREATE | NLM_F_REPLACE
         request.append(UInt32(0))
         request.attribute(1, name)
         request.attribute(2, UInt16(Self.number(family)).bigEndian)
-        request.attribute(3, IPProtocol.tcp)
+        request.attribute(3, ipProtocol)
         request.nest(4 | Entry.nested) { data in
             for (type, value) in zip(UInt16(1)..., seconds) { data.attribute(type, value.bigEndian) }
         }

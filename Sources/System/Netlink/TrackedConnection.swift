@@ -30,7 +30,10 @@ package struct TrackedConnection: Sendable {
     /// `enum tcp_conntrack`; 0 for other protocols.
     package var tcpState: UInt8 = 0
     package var secondsLeft: UInt32 = 0
+    package var labels: (UInt64, UInt64) = (0, 0)
+    package var isAnswered = false
 
+    static let new: UInt16 = 1 << 8
     static let get: UInt16 = 1 << 8 | 1
     static let delete: UInt16 = 1 << 8 | 2
     static let nested: UInt16 = 0x8000
@@ -40,12 +43,14 @@ package struct TrackedConnection: Sendable {
     enum Attribute: UInt16 {
         case original = 1
         case reply = 2
+        case status = 3
         case protocolInfo = 4
         case timeout = 7
         case mark = 8
         case id = 12
         case zone = 18
         case markMask = 21
+        case labels = 22
     }
 
     package init() {}
@@ -82,6 +87,8 @@ package struct TrackedConnection: Sendable {
             case .mark: mark = UInt32(bigEndian: value.number() ?? 0)
             case .zone: zone = UInt16(bigEndian: value.number() ?? 0)
             case .timeout: secondsLeft = UInt32(bigEndian: value.number() ?? 0)
+            case .status: isAnswered = UInt32(bigEndian: value.number() ?? 0) & 2 != 0  // IPS_SEEN_REPLY
+            case .labels where value.count == 16: labels = value.loadUnaligned(as: (UInt64, UInt64).self)
             case .protocolInfo: tcpState = Self.tcpState(in: value)
             default: break
             }

@@ -24,11 +24,17 @@ extension FlowMask {
         add("ip.ttl", .ipTTL, String(key.ipTTL))
         add("ip.frag", .ipFragment, ["no", "first", "later"][min(2, Int(key.ipFragment))])
         let isICMP = key.ipProtocol == IPProtocol.icmp || key.ipProtocol == IPProtocol.icmpv6
-        add(isICMP ? "icmp.type" : "port.src", .sourcePort, String(key.sourcePort))
-        add(isICMP ? "icmp.code" : "port.dst", .destinationPort, String(key.destinationPort))
+        add(isICMP ? "icmp.type" : "port.src", .sourcePort, port(key.sourcePort, under: bits.sourcePort))
+        add(isICMP ? "icmp.code" : "port.dst", .destinationPort, port(key.destinationPort, under: bits.destinationPort))
         add("tcp.flags", .tcpFlags, "0x" + String(key.tcpFlags, radix: 16))
-        if let zone = key.foundZone { add("connection", .recirculationID, zone == 0 ? "unknown" : "tracked") }
+        if key.trackingPass != nil {
+            add("connection", .recirculationID, key.trackingMatch == nil ? "unknown" : "tracked")
+        }
         return out
+    }
+
+    private func port(_ value: UInt16, under mask: UInt16) -> String {
+        mask == .max ? String(value) : "\(value & mask)/0x\(String(mask, radix: 16))"
     }
 
     private func describeAddress(

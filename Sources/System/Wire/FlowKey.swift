@@ -17,7 +17,7 @@
 /// | 10 | IP protocol or ARP operation 8, TOS 8, TTL 8, fragment kind 8, IPv6 flow label 32 |
 /// | 11-12, 13-14 | IP source, IP destination (for ARP: sender and target address) |
 /// | 15 | source port or ICMP type 16, destination port or ICMP code 16, mark 32 |
-/// | 16-17 | ND target |
+/// | 16-17 | ND target, or ``trackingMatch`` |
 /// | 18 | ARP sender MAC or ND source link layer address 48 |
 /// | 19 | ARP target MAC or ND target link layer address 48 |
 @frozen
@@ -98,7 +98,7 @@ extension FlowKey {
         @inline(__always) get { get(0, 0) }
         @inline(__always) set { set(0, 0, 32, UInt64(newValue)) }
     }
-    /// Recirculation id: 0 on the first pass. See ``foundZone``.
+    /// Recirculation id: 0 on the first pass. See ``trackingPass``.
     @inlinable public var recirculationID: UInt32 {
         @inline(__always) get { get(0, 32) }
         @inline(__always) set { set(0, 32, 32, UInt64(newValue)) }

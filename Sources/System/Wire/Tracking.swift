@@ -1,51 +1,176 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Names a bridge in a datapath's table of connections.
-public struct TrackingZone: Sendable, Hashable {
-    /// The bridge's flood key, 24 bits and never 0. It is the same in every run, and each connection is marked with it.
-    public var id: UInt32
-    /// The kernel's conntrack zone; 0 if it has none. Equal tuples in one slot displace each other.
-    public var slot: UInt16
-
-    public init(id: UInt32, slot: UInt16) { (self.id, self.slot) = (id, slot) }
-}
-
-/// A datapath's handling of a TCP segment in its table of connections.
-public enum TrackingStep: UInt8, Sendable {
-    /// Begins the connection of a SYN.
-    case begin
-    /// Updates the connection, if there is one.
-    case follow
-    /// Does the same, and matches the segment against the flows again, with ``FlowKey/foundZone`` set.
-    case lookUp
-}
-
-/// The phase of a TCP connection in a datapath.
+/// The phase of a connection in a datapath's connection table.
 public enum TrackingPhase: UInt8, Sendable {
     case synSent, synReceived, open
     /// A FIN has passed, but not the last ACK.
     case closing
     case closed, reset
+    /// UDP.
+    case unanswered, answered
 
     public var hasEnded: Bool { self == .closed || self == .reset }
 
-    /// Time without packets after which the datapath forgets the connection. Its row lasts longer.
+    /// Idle timeout. Open entries last as long as rows, or another connection could take their translated ports.
     public var seconds: UInt32 {
         switch self {
         case .synSent, .synReceived: 5
-        case .open, .closing: 30
+        case .open: 8000
+        case .closing, .unanswered: 30
         case .closed, .reset: 3
+        case .answered: 180
         }
     }
 }
 
+/// The data that a connection table entry stores besides its tuples.
+public struct TrackingLabel: Sendable, Hashable {
+    /// Whether the entry's port opened the connection. Only such entries translate, and get rows.
+    public var isClient: Bool
+    /// For a client: the tunnel key of the server's port. For a server: the entry number of the host that published the port, or 0.
+    public var peer: UInt32
+    /// ``hash(ofTarget:port:)`` of the translated destination; 0 without DNAT.
+    public var target: UInt32 = 0
+    /// The Ethernet addresses of the client's packets.
+    public var clientMAC = MACAddress.zero
+    public var nextHopMAC = MACAddress.zero
+    /// DNS queries never end by themselves, so they expire after ``dnsSeconds`` and get rows only on demand.
+    public var isDNS = false
+
+    public static let peerMask: UInt32 = 0xf_ffff
+    public static let dnsSeconds: UInt32 = 5
+
+    public init(isClient: Bool, peer: UInt32) { (self.isClient, self.peer) = (isClient, peer) }
+
+    /// Never 0, and the same in all runs.
+    public static func hash(ofTarget address: IPAddress, port: UInt16) -> UInt32 {
+        let hash = mix(address.high ^ 0xe703_7ed1_a0b4_28db, address.low ^ 0x9e37_79b9_7f4a_7c15)
+        return UInt32(truncatingIfNeeded: mix(hash ^ UInt64(port), 0x8ebc_6af0_9c88_c6e3)) | 1
+    }
+
+    /// The idle timeout of an entry with this label.
+    public func seconds(in phase: TrackingPhase) -> UInt32 { isDNS ? Self.dnsSeconds : phase.seconds }
+}
+
+/// The lookup after which a packet is matched against the flows again. It is encoded in the recirculation id.
+public struct TrackingPass: Sendable, Equatable {
+    /// The packet's relation to the zone's port.
+    public enum Kind: UInt32, Sendable {
+        /// The port sent the packet.
+        case sent = 1
+        /// The packet is a reply for the port. This lookup also reverses NAT.
+        case reply
+        /// The packet is a request for the port, and came in by a published port.
+        case published
+    }
+
+    public var kind: Kind
+    /// The conntrack zone. Each port has its own.
+    public var zone: UInt16
+    /// For ``Kind/published``: the entry number of the host, 14 bits.
+    public var entryHost: UInt16
+
+    @inlinable public init(_ kind: Kind, zone: UInt16, entryHost: UInt16 = 0) {
+        (self.kind, self.zone, self.entryHost) = (kind, zone, entryHost)
+    }
+
+    @inlinable public var id: UInt32 { kind.rawValue << 30 | UInt32(entryHost) << 16 | UInt32(zone) }
+}
+
+/// Adds a connection to a zone, or updates the existing entry, and applies the entry's NAT to the packet.
+public struct TrackingCommit: Sendable, Equatable {
+    /// The NAT of a new entry.
+    public enum NAT: Sendable, Equatable {
+        case none
+        /// Changes the source port if another connection's replies would look the same.
+        case uniquePort
+        /// DNAT, and the same.
+        case destination(IPAddress, port: UInt16)
+    }
+
+    public var zone: UInt16
+    public var label: TrackingLabel
+    public var nat = NAT.none
+    public var family: AddressFamily
+    public var isTCP: Bool
+
+    /// - Parameter key: any packet of the flow.
+    public init(zone: UInt16, _ label: TrackingLabel, for key: FlowKey) {
+        (self.zone, self.label) = (zone, label)
+        (family, isTCP) = (key.ipSource.family, key.ipProtocol == IPProtocol.tcp)
+    }
+}
+
+/// A datapath's handling of a packet in its connection table.
+public enum TrackingStep: Sendable, Equatable {
+    /// Updates the entry if there is one, and matches the packet again with ``FlowKey/trackingMatch``.
+    case lookUp(TrackingPass)
+    case commit(TrackingCommit)
+    /// Updates the entry if there is one.
+    case follow(zone: UInt16)
+}
+
+/// The entry that a lookup found. Its label lacks the fields that no flow matches.
+public struct TrackingMatch: Sendable, Equatable {
+    public var label: TrackingLabel
+    public var isReply: Bool
+
+    public init(_ label: TrackingLabel, isReply: Bool) { (self.label, self.isReply) = (label, isReply) }
+}
+
+/// The result of a lookup shares the words of the ND target, which TCP and UDP don't have.
+extension FlowField {
+    @inlinable public static var trackedPeer: FlowField { .init(16, 0, 20) }
+    /// Whether an entry was found, whether it is a client's, and the packet's direction.
+    @inlinable public static var trackedState: FlowField { .init(16, 20, 3) }
+    @inlinable public static var trackedTarget: FlowField { .init(16, 32, 32) }
+    @inlinable public static var trackedNextHop: FlowField { .init(17, 0, 48) }
+}
+
 extension FlowKey {
-    /// The result of ``TrackingStep/lookUp``: the ``TrackingZone/id`` of the connection, or 0 without one. `nil` before it.
-    @inlinable public var foundZone: UInt32? {
-        get { recirculationID == 0 ? nil : recirculationID & 0xff_ffff }
-        set { recirculationID = newValue.map { $0 | 1 << 24 } ?? 0 }
+    /// `nil` before any lookup.
+    @inlinable public var trackingPass: TrackingPass? {
+        TrackingPass.Kind(rawValue: recirculationID >> 30).map {
+            TrackingPass($0, zone: UInt16(recirculationID & 0xffff), entryHost: UInt16(recirculationID >> 16 & 0x3fff))
+        }
+    }
+
+    /// `nil` without a lookup, or if the table has no entry that accepts the packet.
+    public var trackingMatch: TrackingMatch? {
+        get {
+            guard recirculationID != 0, words[16] >> 20 & 1 == 1 else { return nil }
+            var label = TrackingLabel(isClient: words[16] >> 21 & 1 == 1, peer: get(16, 0) & TrackingLabel.peerMask)
+            (label.target, label.nextHopMAC) = (get(16, 32), MACAddress(bits: words[17]))
+            return TrackingMatch(label, isReply: words[16] >> 22 & 1 == 1)
+        }
+        set {
+            (words[16], words[17]) = (0, 0)
+            guard let match = newValue else { return }
+            let state: UInt64 = 1 | (match.label.isClient ? 2 : 0) | (match.isReply ? 4 : 0)
+            words[16] = UInt64(match.label.target) << 32 | state << 20 | UInt64(match.label.peer)
+            words[17] = match.label.nextHopMAC.bits
+        }
+    }
+
+    /// Whether the packet is TCP or UDP, untagged and not a fragment.
+    @inlinable public var isTrackable: Bool {
+        (ipProtocol == IPProtocol.tcp || ipProtocol == IPProtocol.udp) && ipFragment == FragmentKind.none && !hasVLAN
+            && (etherType == EtherType.ipv4 || etherType == EtherType.ipv6)
     }
 
     /// Whether the packet is a TCP SYN without ACK or RST.
     @inlinable public var isSYN: Bool { ipProtocol == IPProtocol.tcp && tcpFlags & 0x16 == 0x02 }
+
+    /// A typical packet of an established connection.
+    public init(_ tuple: ConnectionTuple, from sender: MACAddress, to receiver: MACAddress) {
+        self.init()
+        (etherSource, etherDestination) = (sender, receiver)
+        etherType = tuple.family == .ipv4 ? EtherType.ipv4 : EtherType.ipv6
+        (ipSource, ipDestination, ipProtocol, ipTTL) = (tuple.source, tuple.destination, tuple.ipProtocol, 64)
+        (sourcePort, destinationPort) = (tuple.sourcePort, tuple.destinationPort)
+        if ipProtocol == IPProtocol.tcp { tcpFlags = TCPFlags.ack }
+    }
+
+    /// A typical reply to this packet.
+    public var reply: FlowKey { FlowKey(tuple.reversed, from: etherDestination, to: etherSource) }
 }

@@ -38,7 +38,7 @@ struct OverviewEndpoints {
     }
 
     private func facts(_ hosts: HostStates) -> PortFacts {
-        var facts = PortFacts(hosts: hosts)
+        var facts = PortFacts(hosts: hosts, topology: node.replica.state.topology)
         for lease in StateAnswer.Lease.all(node.reports.agent, on: { _ in true }) where lease.isTaken {
             if let port = PortPath(lease.port) { facts.leases[port, default: []].append(lease.address) }
         }

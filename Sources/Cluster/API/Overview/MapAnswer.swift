@@ -75,7 +75,7 @@ extension MapAnswer.Device {
         var security: Set<Set<String>> = []
         for port in ports {
             counts[facts.hosts.state(of: port), default: 0] += 1
-            security.insert(port.security)
+            security.insert(facts.topology.security(of: port))
             if port.kind == .router && port.host != nil || port.segment != nil || port.vxlan != nil || port.card != nil
             {
                 exits.append(port.path.name)

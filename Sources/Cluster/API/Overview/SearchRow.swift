@@ -7,6 +7,8 @@ import Wire
 /// Facts of ports that the topology lacks.
 struct PortFacts: Sendable {
     var hosts = HostStates()
+    /// For default security groups.
+    var topology = Topology()
     var leases: [PortPath: [String]] = [:]
 
     func addresses(of port: Port) -> [String] { port.addresses.map(\.address.description) + (leases[port.path] ?? []) }
@@ -28,7 +30,7 @@ extension SearchRow {
     init(_ port: Port, _ facts: PortFacts) {
         self.init(
             kind: Port.kind.name, name: "\(port.path)", addresses: facts.addresses(of: port),
-            groups: port.security.sorted(),
+            groups: facts.topology.security(of: port).sorted(),
             mac: "\(port.mac)", host: port.host, state: facts.hosts.state(of: port).rawValue)
     }
 }

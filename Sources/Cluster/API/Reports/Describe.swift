@@ -29,9 +29,14 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
                 + [sourceMask != 0 ? "src=\(source)" : nil, destinationMask != 0 ? "dst=\(destination)" : nil]
                 .compactMap(\.self).joined(separator: ", ") + ")"
         case .pushVLAN(_, let tci): "push vlan \(tci & 0x0fff)"
-        case .track(.begin, _, _): "begin connection"
-        case .track(.follow, _, _): "follow connection"
-        case .track(.lookUp, _, _): "look up connection"
+        case .track(.commit(let commit)):
+            if case .destination(let address, let port) = commit.nat {
+                "begin connection, DNAT to \(address) port \(port)"
+            } else {
+                "begin connection"
+            }
+        case .track(.follow): "follow connection"
+        case .track(.lookUp): "look up connection"
         case .popVLAN: "pop vlan"
         case .truncate(let length): "cut to \(length)"
         case .sampled(let count, let nested): "one of \(count): (" + describe(nested, port: port) + ")"

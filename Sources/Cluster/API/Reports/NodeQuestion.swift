@@ -44,7 +44,8 @@ package enum Questions {
     package static let trace = NodeQuestion(
         Reports.trace, "Trace a simulated packet step by step. Nothing is sent.",
         [
-            "port": "The port where the packet arrives, `tenant/device/port`.",
+            "port":
+                "The port where the packet arrives, `tenant/device/port`; `outside` for a packet to a host's address.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
             "flow": "`false`: don't look for the installed flow. Only operators see it.",
         ], on: .details
@@ -89,6 +90,7 @@ package protocol ReportSource: Sendable {
     func daemons() async -> [String: DaemonStatus]
     /// The host's part in a packet that a router sends it, in words.
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool)
+    func followInbound(_ request: ConnectionTuple) -> InboundStep
     func members(of pool: String) -> [MemberAnswer]
     /// - Parameter status: `nil` while the node stops.
     @available(*, noasync)

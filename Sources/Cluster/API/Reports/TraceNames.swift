@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Endpoints
-import Fabric
-import FlowState
 import Topology
 import Wire
 
@@ -14,14 +12,17 @@ struct TraceNames {
     let tenant: String?
 
     /// Also reads `DESTINATION` as a ping, and `DESTINATION tcp 80` as expectations have it.
-    func resolve(_ packet: String, from sender: Port) throws -> String {
+    ///
+    /// - Parameter sender: `nil` for `outside`, which names hosts instead of ports.
+    func resolve(_ packet: String, from sender: Port?) throws -> String {
         if packet.hasPrefix("frame ") || (try? PacketDescription(parsing: packet)) != nil { return packet }
         var words = packet.split(separator: " ").map(String.init)
         if words.count == 1, !["icmp", "tcp", "udp", "arp", "dns"].contains(words[0]) {
             return "icmp to \(try address(words[0], sender))"
         }
-        if words.count == 3, ["tcp", "udp"].contains(words[1]) {
-            return "\(words[1]) to " + (try endpoint(words[0], port: words[2], sender))
+        if words.count >= 3, ["tcp", "udp"].contains(words[1]) {
+            return ([words[1], "to", try endpoint(words[0], port: words[2], sender)] + words.dropFirst(3)).joined(
+                separator: " ")
         }
         guard let place = words.dropLast().firstIndex(where: ["to", ">", "who-has"].contains),
             case let parts = words[place + 1].split(separator: ":").map(String.init),
@@ -31,13 +32,18 @@ struct TraceNames {
         return words.joined(separator: " ")
     }
 
-    private func endpoint(_ name: String, port: String?, _ sender: Port) throws -> String {
+    private func endpoint(_ name: String, port: String?, _ sender: Port?) throws -> String {
         let address = try address(name, sender)
         return port.map { address.family == .ipv6 ? "[\(address)]:\($0)" : "\(address):\($0)" } ?? "\(address)"
     }
 
-    private func address(_ name: String, _ sender: Port) throws -> IPAddress {
+    private func address(_ name: String, _ sender: Port?) throws -> IPAddress {
         if let address = IPAddress(name) { return address }
+        guard let sender else {
+            if tenant == nil, let address = topology.hosts[name]?.tunnelAddresses.values.min() { return address }
+            throw APIError.invalid(
+                name, "is no host", "write a host's address and a port that selvage get published lists")
+        }
         let port =
             try (try? topology.port(named: name, of: sender.path.device.tenant))
             ?? topology.port(named: name, of: tenant)
@@ -56,6 +62,6 @@ extension Agent {
     /// The configured addresses of a port, then the leased ones.
     func addresses(of port: Port) -> [IPAddress] {
         port.addresses.map(\.address)
-            + Transit.families.compactMap { state.leasedAddress(at: .port(port.path), family: $0) }
+            + leases(at: port.path)
     }
 }

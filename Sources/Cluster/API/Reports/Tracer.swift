@@ -18,6 +18,7 @@ struct Tracer {
 
     func trace(port portText: String, packet packetText: String) throws(APIError) -> TraceAnswer {
         let topology = agent.topology
+        if portText == Self.outside { return try traceInbound(packetText) }
         guard let path = PortPath(portText), let port = topology.ports[path] else {
             throw .unanswerable("\(portText): no such port; selvage topology lists them")
         }
@@ -43,8 +44,7 @@ struct Tracer {
         } catch {
             throw .unanswerable(error.description)
         }
-        // These are reserved for documentation (RFC 5737, RFC 3849).
-        let stranger = IPAddress(description.destination.family == .ipv4 ? "198.51.100.200" : "2001:db8:ffff::200")
+        let stranger = Self.stranger(description.destination.family)
         if port.kind == .router, let source = description.source ?? stranger {
             // The port's MAC and addresses are the router's, and the sender is somebody beyond it.
             let frame = description.frame(
@@ -62,6 +62,50 @@ struct Tracer {
                 ?? nextHopMAC(of: port, for: description.destination, topology),
             source: source)
         return try trace(frame, path, topology)
+    }
+
+    /// The port that stands for a host's own addresses.
+    static let outside = "outside"
+
+    /// An address that is reserved for documentation (RFC 5737, RFC 3849).
+    private static func stranger(_ family: AddressFamily) -> IPAddress? {
+        IPAddress(family == .ipv4 ? "198.51.100.200" : "2001:db8:ffff::200")
+    }
+
+    /// Traces a packet from another computer to an address of this host.
+    private func traceInbound(_ text: String) throws(APIError) -> TraceAnswer {
+        var description: PacketDescription
+        do { description = try PacketDescription(parsing: text) } catch { throw .unanswerable(error.description) }
+        let (topology, source) = (
+            agent.topology,
+            description.source ?? Self.stranger(description.destination.family) ?? description.destination
+        )
+        var layout = PacketLayout()
+        let request = description.frame(etherSource: Transit.hostMAC, etherDestination: Transit.mac, source: source)
+            .withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }.tuple
+        switch node.followInbound(request) {
+        case .otherAddress: throw .unanswerable("\(request.destination) isn't an address of \(agent.host)")
+        case .closed(let reason):
+            return TraceAnswer(
+                host: agent.host, revision: topology.revision, steps: [["host", agent.host, reason]],
+                verdict: TraceVerdict.dropped(reason: reason, notifiesSender: false).description, match: [],
+                flow: "none", egress: [], detours: [])
+        case .published(let interface, let sent, let step):
+            guard let path = topology.ports.bound(to: agent.host)[interface]?.first, let port = topology.ports[path]
+            else {
+                throw .unanswerable("\(interface) isn't bound yet; try again")
+            }
+            (description.destination, description.destinationPort, description.source) = (
+                sent.destination, sent.destinationPort, sent.source
+            )
+            let frame = description.frame(
+                etherSource: path.isOutside ? Transit.hostMAC : port.mac,
+                etherDestination: path.isOutside ? port.mac : nextHopMAC(of: port, for: sent.destination, topology),
+                source: sent.source)
+            var answer = try trace(frame, path, topology)
+            answer.steps.insert(["host", "\(path)", step], at: 0)
+            return answer
+        }
     }
 
     private func trace(_ frame: [UInt8], _ path: PortPath, _ topology: Topology) throws(APIError) -> TraceAnswer {
@@ -101,7 +145,7 @@ struct Tracer {
                 {
                     return far.mac
                 }
-                if candidate.addresses.contains(where: { $0.address == address }) { return candidate.mac }
+                if agent.addresses(of: candidate).contains(address) { return candidate.mac }
             }
             return nil
         }
@@ -204,6 +248,8 @@ struct Tracer {
     }
 
     private func matches(_ flow: FlowReport, _ key: FlowKey) -> Bool {
+        // A lookup is only the first of two flows.
+        if case .track(.lookUp)? = flow.actions.first { return false }
         for word in 7..<FlowKey.wordCount
         where (key.words[word] ^ flow.key.words[word]) & flow.mask.bits.words[word] != 0 {
             return false

@@ -25,7 +25,8 @@ extension Endpoint {
                         try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
                     }
                     let answer = ReachAnswer(
-                        from: ends[0], to: ends[1], in: topology, tenant: tenant, viewer: call.caller.tenant,
+                        from: ends[0], to: ends[1], in: node.forAnalysis(topology), tenant: tenant,
+                        viewer: call.caller.tenant,
                         budget: Budget { hasLeft.load(ordering: .relaxed) })
                     if hasLeft.load(ordering: .relaxed) { throw CancellationError() }
                     return answer

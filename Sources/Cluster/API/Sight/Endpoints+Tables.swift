@@ -26,6 +26,9 @@ struct TableEndpoints {
             table("vips", "Virtual addresses, with the health of their members.") { node, isMeant in
                 Self.routers(node.replica.state.topology, isMeant).flatMap { Self.virtualAddresses(of: $0, node) }
             },
+            table("published", "Published ports of routers and containers.") {
+                Self.published(in: $0.replica.state.topology, $1)
+            },
         ]
     }
 
@@ -90,6 +93,34 @@ struct TableEndpoints {
         return rows
     }
 
+    private static func published(in topology: Topology, _ isMeant: (DevicePath) -> Bool) -> [PublishedAnswer] {
+        func row(_ ports: PublishedPort, on hosts: [String], of owner: String, _ workload: PortPath?) -> PublishedAnswer
+        {
+            var row = PublishedAnswer(
+                hosts: hosts, address: ports.address?.description, protocol: ports.transport.rawValue,
+                ports: "\(ports.ports)", targets: "\(ports.targets)", owner: owner)
+            row.workload = workload?.description
+            return row
+        }
+        var rows: [PublishedAnswer] = []
+        for router in routers(topology, isMeant) {
+            for item in router.publications {
+                rows.append(
+                    row(
+                        item.published, on: item.hosts.sorted(), of: "\(router.path)", item.machine(behind: router.path)
+                    ))
+                rows[rows.count - 1].pool = item.pool.map { "\(router.path.tenant)/\($0)" }
+            }
+        }
+        for port in topology.ports.values.filter({ !$0.published.isEmpty && isMeant($0.path.device) }).sorted(by: {
+            $0.path < $1.path
+        }) {
+            guard let host = port.host else { continue }
+            rows += port.published.joinedToRanges.map { row($0, on: [host], of: "\(port.path)", port.path) }
+        }
+        return rows
+    }
+
     private static func virtualAddresses(of router: Router, _ node: any ReportSource) -> [VirtualAnswer] {
         let virtual = router.translation.virtual.map { ("\($0.address)", $0.ipProtocol, $0.ports.sorted(), $0.pool) }
         let published = router.publications.compactMap { one in
@@ -97,14 +128,17 @@ struct TableEndpoints {
         }
         return (virtual + published).map { address, ipProtocol, ports, name in
             let path = DevicePath(tenant: router.path.tenant, name: name)
-            let members = zip(node.replica.state.topology.pools[path]?.members ?? [], node.members(of: "\(path)"))
-                .compactMap { member, answer in
-                    answer.views.first { $0.router == "\(router.path)" }.map {
-                        VirtualAnswer.Member(
-                            name: member.name, state: member.state.rawValue, health: $0.health, reason: $0.reason,
-                            connections: $0.connections)
-                    }
+            let members = zip(
+                node.agent.withCurrentMembers(node.replica.state.topology).pools[path]?.members ?? [],
+                node.members(of: "\(path)")
+            )
+            .compactMap { member, answer in
+                answer.views.first { $0.router == "\(router.path)" }.map {
+                    VirtualAnswer.Member(
+                        name: member.name, state: member.state.rawValue, health: $0.health, reason: $0.reason,
+                        connections: $0.connections)
                 }
+            }
             return VirtualAnswer(
                 router: "\(router.path)", address: address, protocol: IPProtocol.name(of: ipProtocol),
                 ports: ports.map(\.description), pool: "\(path)", members: members)

@@ -109,7 +109,7 @@ struct TrafficEndpoints {
             ],
             problems: [403, 404, 422, 503], effort: .endless
         ) { [node] call in
-            let port = try call.port(in: node.replica.state.topology).path
+            let port = try call.capturedPort(in: node.replica.state.topology)
             try call.mayWrite(port.device.tenant)
             let count = try call.number("count", 1...Int.max) ?? .max
             let session = try await CaptureSession(port, on: node, isByOperator: call.caller.role == .operator)
@@ -178,6 +178,17 @@ struct TrafficEndpoints {
 }
 
 extension Call {
+    fileprivate func capturedPort(in topology: Topology) throws -> PortPath {
+        let name = try required("port")
+        guard let routers = topology.routers(outside: name, of: caller.tenant), let first = routers.first else {
+            return try port(in: topology).path
+        }
+        guard routers.count == 1 else {
+            throw APIError.invalid(name, "fits \(routers.count) routers", "write more, such as \(first)/outside")
+        }
+        return PortPath(device: first, name: "outside")
+    }
+
     /// Names of hosts as the caller may see them.
     func visible(_ hosts: [String]) -> [String] {
         caller.tenant == nil ? hosts : hosts.prefix(1).map { _ in "a host" }

@@ -78,6 +78,8 @@ extension Sighting.Packets {
             port: pattern.port,
             verdict: fate.drop == nil ? "passed" : "dropped", reason: fate.drop?.rawValue,
             rule: fate.decidingRule?.words, isSummary: pattern.isSummary)
+        // The host has replaced its own address already.
+        if fate.from?.isOutside == true, pattern.destination.map(Transit.isEntry) == true { destination = nil }
         guard let viewer else { return }
         if fate.decidingRule?.tenant != viewer { rule = nil }
         if fate.from?.device.tenant != viewer {

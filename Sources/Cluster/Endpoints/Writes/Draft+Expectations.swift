@@ -28,7 +28,7 @@ extension Draft {
     }
 
     /// The tenants with expectations of which more changes than machines.
-    var expectingTenants: Set<String> {
+    package var expectingTenants: Set<String> {
         Set(changed.keys.compactMap(\.tenant)).filter { tenant in
             let key = Expectations(of: tenant).key
             return (changed[key] ?? topology[key]) != nil
@@ -57,14 +57,14 @@ extension Draft {
     }
 
     /// Tests the expectations of the tenants that the change touches. One that was broken before stops nothing.
-    func reviewed(for call: Call) throws(APIError) -> Draft {
+    func reviewed(for call: Call, on node: any ReplicatedNode) throws(APIError) -> Draft {
         guard let after = validOutcome() else { return self }
         var draft = self
         draft.outcome = after
         var binding: [Breach] = []
         for tenant in expectingTenants.sorted() {
-            var found = after.breaches(of: tenant)
-            if !found.isEmpty, case let known = topology.breaches(of: tenant) {
+            var found = node.forAnalysis(after).breaches(of: tenant)
+            if !found.isEmpty, case let known = node.forAnalysis(topology).breaches(of: tenant) {
                 found.removeAll { new in
                     known.contains { $0.expectation == new.expectation && $0.isCertain == new.isCertain }
                 }

@@ -29,7 +29,7 @@ extension ReplicatedNode {
             return result
         } review: {
             guard let draft = unreviewed.take() else { return }
-            reviewed(try await search(for: call.caller) { try draft.reviewed(for: call) })
+            reviewed(try await search(for: call.caller) { try draft.reviewed(for: call, on: self) })
         }
         if case .refused(.rejected(.invalid, let problems)) = outcome, let tenant = call.caller.tenant {
             throw APIError(.invalid, replica.state.topology.problems(problems, of: changed, asSeenBy: tenant))

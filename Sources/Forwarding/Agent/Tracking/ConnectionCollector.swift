@@ -4,194 +4,316 @@ import Fabric
 import FlowState
 import FlowTables
 import Linux
+import Simulation
 import Synchronization
+import Topology
 import Wire
 
-/// Copies connections from the datapath's table to rows, which reach other hosts, the journal, limits and tools.
+/// Copies clients' entries from the datapath's table to rows, which reach other hosts, the journal, quotas and tools.
 ///
 /// A connection gets its rows within a second, or at once if a packet or another host misses them. Most end before that, and
 /// cost nothing here. Has no thread and no clock: its owner calls ``step(now:)``.
 package final class ConnectionCollector: Sendable {
-    /// Time between steps, and between sweeps, nanoseconds.
+    /// Time between steps, between sweeps of active entries, and between sweeps of all, nanoseconds.
     package static let stepInterval: UInt64 = 100_000_000
     private static let sweepInterval: UInt64 = 750_000_000
+    private static let reviewInterval: UInt64 = 30_000_000_000
+    /// An entry's rows are refreshed once its last packet is so much newer.
+    private static let refreshInterval: UInt64 = 1_500_000_000
 
-    private struct View {
-        /// Bridges stay for as long as the table may have connections of machines that moved away.
-        var bridges: [Tag: TrackingPlan.Bridge] = [:]
-        var planned: Set<Tag> = []
-        var trackedPorts: Set<Tag> = []
-        var homes = AddressHomes()
+    struct View {
+        var fabric = Fabric(Topology(), localHost: "")
+        var scope = TrackingScope()
         var replication: FlowReplication?
+        /// Ports that have lost their zones, until a review has removed their entries.
+        var departed: [UInt16: Tag] = [:]
+        /// Ports whose rows have yet to be loaded.
+        var unloaded: Set<Tag> = []
+        var needsReview = false
 
-        /// The bridges of both machines.
-        func zones(of tuple: ConnectionTuple, on tag: Tag) -> [Tag] {
-            guard let tenant = bridges[tag]?.tenant else { return [] }
-            let ends = [tuple.source, tuple.destination].compactMap { homes.bridge(of: $0, in: tenant) }
-            return [tag] + ends.filter { $0 != tag }
-        }
-
-        /// Whether packets of a connection still pass the table.
-        func tracks(_ tuple: ConnectionTuple, on tag: Tag) -> Bool {
-            [tuple.source, tuple.destination].contains { bridges[tag]?.ports[$0].map(trackedPorts.contains) == true }
-        }
+        var isIdle: Bool { scope.ports.isEmpty && departed.isEmpty }
+        func port(_ zone: UInt16) -> PortIndex? { (scope.ports[zone] ?? departed[zone]).flatMap(fabric.port) }
     }
+
     private struct Progress {
         var nextSweep: UInt64 = 0
-        /// Open connections without a row that the last sweep found. They get one if they outlive the next step.
-        var young: [(tuple: ConnectionTuple, bridge: Tag)] = []
-        /// Bridges out of the plan that had no connections in the last sweep.
-        var unused: Set<Tag> = []
+        var nextReview: UInt64 = 0
+        /// Open connections without rows that the last sweep found. They get rows if they outlive the next step.
+        var young: [DatapathConnection] = []
     }
-    /// Effects of changed rows.
-    private struct Changes {
+
+    /// One round of work under one view, with its effects.
+    struct Batch: ~Copyable {
+        let view: View
+        let now: UInt64
+        var simulator: Simulator
         var entries = NewLogEntries()
         var news: Set<Tag> = []
     }
 
-    private let tracker: any ConnectionTracker
-    private let state: StateTable
-    private let onNews: @Sendable (Set<Tag>) -> Void
-    private let view = Mutex(View())
-    /// Locked during a sweep, so that none brings back a connection that ``end(_:homes:now:)`` removes.
+    let tracker: any ConnectionTracker
+    let state: StateTable
+    let view = Mutex(View())
+    private let post: @Sendable (PacketThread.Message) -> Void
+    private let index = Mutex(EntryIndex())
+    /// Entries as their rows last saw them, with the time of that.
+    private let adopted = Mutex<[UInt64: (entry: DatapathConnection, at: UInt64)]>([:])
+    private let seed = UInt64.random(in: .min ... .max)
+    /// Locked during a sweep, so that none brings back a connection that ``end(_:in:now:)`` removes.
     private let progress = Mutex(Progress())
 
-    /// - Parameter onNews: gets the tags of new rows.
-    package init(_ tracker: any ConnectionTracker, _ state: StateTable, onNews: @escaping @Sendable (Set<Tag>) -> Void)
-    {
-        (self.tracker, self.state, self.onNews) = (tracker, state, onNews)
+    /// - Parameter post: gets the tags of new rows, and frames to send.
+    package init(
+        _ tracker: any ConnectionTracker, _ state: StateTable, post: @escaping @Sendable (PacketThread.Message) -> Void
+    ) {
+        (self.tracker, self.state, self.post) = (tracker, state, post)
     }
 
-    var isIdle: Bool { view.withLock { $0.bridges.isEmpty } }
+    var isIdle: Bool { view.withLock { $0.isIdle } }
 
-    /// Call this before flows track by the plan.
-    package func follow(_ plan: TrackingPlan, tracked ports: Set<Tag>, _ replication: FlowReplication?) {
+    /// Call this before flows track by the scope.
+    package func follow(_ fabric: Fabric, _ scope: TrackingScope, _ replication: FlowReplication?) {
         view.withLock { view in
-            view.bridges.merge(plan.bridges) { $1 }
-            view.planned = Set(plan.bridges.keys)
-            view.trackedPorts = ports
-            view.replication = replication
+            view.departed = view.departed.merging(view.scope.ports) { $1 }.filter { scope.ports[$0.key] == nil }
+            view.unloaded.formUnion(scope.openingPorts.subtracting(view.scope.openingPorts))
+            (view.fabric, view.scope, view.replication) = (fabric, scope, replication)
         }
     }
 
-    /// Removes the connections of machines that are gone. Only then may their addresses have other homes.
-    package func end(_ endings: Set<Ending>, homes: AddressHomes?, now: UInt64) {
-        defer { if let homes { view.withLock { $0.homes = homes } } }
-        if endings.isEmpty { return }
-        let before = view.withLock { $0 }
-        let ended = EndingSet(endings)
+    /// Has the next sweep check all entries, because servers may have been removed.
+    package func requestReview() { view.withLock { $0.needsReview = true } }
+
+    package func step(now: UInt64) {
+        progress.withLock { progress in
+            loadPorts(now: now)
+            adoptYoung(&progress, now)
+            guard now >= progress.nextSweep else { return }
+            let isDue = view.withLock { exchange(&$0.needsReview, with: false) || !$0.departed.isEmpty }
+            sweep(isDue || now >= progress.nextReview ? .all : .active, &progress, now)
+        }
+    }
+
+    /// Gives all open connections their rows now.
+    ///
+    /// - Parameter isLast: whether the table ends with the node. DNS queries that wait for their reply then get rows too.
+    package func collectAll(isLast: Bool = false, now: UInt64) {
+        progress.withLock { progress in
+            sweep(isLast ? .all : .active, withQueries: isLast, &progress, now)
+            adoptYoung(&progress, now)
+        }
+    }
+
+    /// Removes the entries of workloads that are gone, and gives rows to those of workloads that have moved away.
+    ///
+    /// - Parameter fabric: the last one that had these workloads.
+    package func end(_ endings: Set<Ending>, in fabric: Fabric, now: UInt64) {
+        var before = view.withLock { $0 }
+        if endings.isEmpty, before.departed.isEmpty { return }
+        before.fabric = fabric
+        var simulator = Simulator(fabric: fabric, state: state, scope: before.scope)
+        let (ended, addresses) = (EndingSet(endings), Set(endings.map(\.address)))
         progress.withLock { _ in
-            sweep(now) { connection, bridge in
-                let tuple = connection.tuple
-                let zones = before.zones(of: tuple, on: bridge)
-                if zones.contains(where: { ended.ends(tuple, in: $0) }) {
-                    tracker.remove(connection)
+            withBatch(now) { batch in
+                visit(.all, &batch) { entry, batch in
+                    if !endings.isEmpty, let port = before.port(entry.zone),
+                        entry.isEnded(by: ended, addresses, at: port, fabric, &simulator)
+                    {
+                        tracker.remove(entry)
+                    } else if batch.view.scope.ports[entry.zone] == nil {
+                        handOver(entry, &batch)
+                    }
                 }
             }
         }
     }
 
-    /// Makes the rows of one connection, even if it has just ended. Returns false if the datapath doesn't have it.
-    package func fetch(_ tuple: ConnectionTuple, _ bridge: Tag, now: UInt64) -> Bool {
-        guard var connection = find(tuple, bridge, now) else { return false }
-        // The handshake goes on by another way, so no host may see all of it. Its sender isn't forged.
-        if connection.phase == .synReceived { connection.phase = .open }
-        var changes = Changes()
-        adopt(connection, bridge, &changes)
-        publish(changes, now)
-        return true
+    // MARK: - Single connections
+
+    /// Notes a flow that commits clients' entries.
+    func note(_ tracking: Tracking, of request: ConnectionTuple) {
+        guard case .commit(let commit)? = tracking.atSender else { return }
+        index.withLock { $0.add(tracking.rows, of: request, commit, isSourceOwned: tracking.isSourceOwned) }
     }
 
-    /// Gives all open connections their rows now.
-    package func collectAll(now: UInt64) {
-        progress.withLock { progress in
-            updateRows(&progress, now)
-            adoptYoung(&progress, now)
+    /// Makes the rows of a connection that a device misses, even if it has just ended. Returns whether any row is new.
+    package func fetch(_ tuple: ConnectionTuple, _ device: Tag, now: UInt64) -> Bool {
+        guard tuple.ipProtocol == IPProtocol.tcp || tuple.ipProtocol == IPProtocol.udp else { return false }
+        var isNew = false
+        for (zone, tuples) in index.withLock({ $0.candidates(for: tuple, at: device) }) {
+            for tuple in tuples where fetch(tuple, in: zone, now: now) { isNew = true }
+        }
+        return isNew
+    }
+
+    @discardableResult
+    func fetch(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> Bool {
+        guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient else { return false }
+        return withBatch(now) { batch in
+            adopt(entry, &batch)
+            return !batch.news.isEmpty
         }
     }
 
-    package func step(now: UInt64) {
-        progress.withLock { progress in
-            adoptYoung(&progress, now)
-            if now >= progress.nextSweep { updateRows(&progress, now) }
+    // MARK: - Sweeps
+
+    private func visit(_ scope: TrackerSweep, _ batch: inout Batch, _ body: (DatapathConnection, inout Batch) -> Void) {
+        // Before the first topology, all entries would seem to be left over.
+        if batch.view.isIdle { return }
+        DroppedErrors.attempt("other hosts don't learn of new connections") {
+            try tracker.sweep(scope, now: batch.now) { body($0, &batch) }
         }
     }
 
-    private func updateRows(_ progress: inout Progress, _ now: UInt64) {
+    private func sweep(_ scope: TrackerSweep, withQueries: Bool = false, _ progress: inout Progress, _ now: UInt64) {
         progress.nextSweep = now &+ Self.sweepInterval
-        var changes = Changes()
-        var unused = view.withLock { Set($0.bridges.keys).subtracting($0.planned) }
-        sweep(now) { connection, bridge in
-            if !unused.isEmpty { unused.remove(bridge) }
-            if state.life(of: connection.tuple, zone: bridge, now: now) != nil {
-                adopt(connection, bridge, &changes)
-            } else if !connection.phase.hasEnded {
-                progress.young.append((connection.tuple, bridge))
+        let departed = withBatch(now) { batch in
+            visit(scope, &batch) { entry, batch in
+                guard batch.view.scope.ports[entry.zone] != nil else { return handOver(entry, &batch) }
+                guard entry.label.isClient, !entry.label.isDNS || withQueries && entry.phase == .unanswered else {
+                    return
+                }
+                guard let last = adopted.withLock({ $0[key(entry)]?.entry }) else {
+                    if !entry.phase.hasEnded { progress.young.append(entry) }
+                    return
+                }
+                if scope == .all || (last.phase, last.translated) != (entry.phase, entry.translated)
+                    || entry.used > last.used + Self.refreshInterval
+                {
+                    adopt(entry, &batch)
+                }
             }
+            return Set(batch.view.departed.keys)
         }
-        // Not after the first sweep: flows may track for a moment after their plan.
-        let gone = unused.intersection(progress.unused)
-        progress.unused = unused
-        view.withLock { view in for bridge in gone.subtracting(view.planned) { view.bridges[bridge] = nil } }
-        publish(changes, now)
+        guard scope == .all else { return }
+        progress.nextReview = now &+ Self.reviewInterval
+        adopted.withLock { $0 = $0.filter { $1.at >= now } }
+        view.withLock { view in
+            let gone = departed.filter { view.departed.removeValue(forKey: $0) != nil }
+            if !gone.isEmpty { index.withLock { $0.remove(zones: gone) } }
+        }
     }
 
     private func adoptYoung(_ progress: inout Progress, _ now: UInt64) {
-        var changes = Changes()
-        var ofClients: [Tag: [IPAddress: Int]] = [:]
-        for (tuple, bridge) in exchange(&progress.young, with: []) {
-            guard let connection = find(tuple, bridge, now), !connection.phase.hasEnded else { continue }
-            // Only the client's host counts them to its port. Without this bound, the server's would share a whole flood.
-            ofClients[bridge, default: [:]][tuple.source, default: 0] += 1
-            if ofClients[bridge]?[tuple.source] ?? 0 > StateLimits.connectionBounds.perPort {
-                tracker.remove(connection)
-            } else {
-                adopt(connection, bridge, &changes)
+        if progress.young.isEmpty { return }
+        withBatch(now) { batch in
+            for young in exchange(&progress.young, with: []) {
+                if let entry = tracker.find(young.tuple, in: young.zone, now: now), entry.label.isClient,
+                    !entry.phase.hasEnded
+                {
+                    adopt(entry, &batch)
+                }
             }
         }
-        publish(changes, now)
     }
 
-    private func find(_ tuple: ConnectionTuple, _ bridge: Tag, _ now: UInt64) -> DatapathConnection? {
-        view.withLock { $0.bridges[bridge]?.zone }.flatMap { tracker.find(tuple, in: $0, now: now) }
+    /// Leaves a connection to its rows, because its port has no zone here any longer.
+    private func handOver(_ entry: DatapathConnection, _ batch: inout Batch) {
+        guard view.withLock({ $0.scope.ports[entry.zone] == nil }) else { return }
+        let isOver = entry.phase.hasEnded || entry.label.isDNS && entry.phase == .answered
+        if entry.label.isClient, !isOver || adopted.withLock({ $0[key(entry)] != nil }) { adopt(entry, &batch) }
+        tracker.remove(entry)
+        adopted.withLock { $0[key(entry)] = nil }
     }
 
-    private func sweep(_ now: UInt64, _ body: (DatapathConnection, _ bridge: Tag) -> Void) {
-        let bridges = view.withLock { Dictionary($0.bridges.map { ($1.zone, $0) }) { $1 } }
-        if bridges.isEmpty { return }
-        DroppedErrors.attempt("other hosts don't learn of new connections") {
-            try tracker.sweep(now: now) { if let bridge = bridges[$0.zone] { body($0, bridge) } }
+    // MARK: - Rows
+
+    private func key(_ entry: DatapathConnection) -> UInt64 { entry.tuple.directedHash(seed ^ UInt64(entry.zone)) }
+
+    func noteAdopted(_ entry: DatapathConnection, now: UInt64) { adopted.withLock { $0[key(entry)] = (entry, now) } }
+
+    /// Makes or updates the rows of a client's entry. Removes an entry that is over a quota, or has lost its server.
+    private func adopt(_ entry: DatapathConnection, _ batch: inout Batch) {
+        guard let port = batch.view.port(entry.zone) else { return }
+        guard entry.isConsistent else { return tracker.remove(entry) }
+        var last = adopted.withLock { $0[key(entry)]?.entry }
+        if var earlier = last, earlier.translated != entry.translated {
+            // The ports were reused between two sweeps, so the end of the earlier connection went unseen.
+            (earlier.phase, last) = (.closed, nil)
+            if entry.tuple.ipProtocol == IPProtocol.tcp,
+                case .delivered(let rows) = earlier.path(from: port, &batch.simulator)
+            {
+                _ = update(
+                    rows.filter { state.life(of: $0, now: batch.now) != nil }, by: earlier, isNew: false, port, &batch)
+            }
+        }
+        switch entry.path(from: port, &batch.simulator) {
+        case .blocked: break
+        case .retargeted:
+            if view.withLock({ $0.fabric }) === batch.view.fabric { dismiss(entry, batch.view.fabric.tag(port)) }
+        case .delivered(let rows):
+            let isNew =
+                last.map { $0.phase.hasEnded || $0.phase == .closing || entry.phase.rawValue < $0.phase.rawValue }
+                ?? true
+            switch update(rows, by: entry, isNew: isNew, port, &batch) {
+            case .done(let news): batch.news.formUnion(news)
+            case .refused: return tracker.remove(entry)
+            case .ended: if entry.isIdle(now: batch.now) { return tracker.remove(entry) }
+            }
+            noteAdopted(entry, now: batch.now)
         }
     }
 
-    /// Updates the rows in the bridges of both machines, so that either host can fail. Removes a connection that is over a
-    /// limit, or whose port is no longer tracked here.
-    private func adopt(_ connection: DatapathConnection, _ tag: Tag, _ changes: inout Changes) {
+    private func update(
+        _ rows: [PathRow], by entry: DatapathConnection, isNew: Bool, _ port: PortIndex, _ batch: inout Batch
+    ) -> StateTable.Adoption {
+        state.adopt(
+            rows, phase: entry.phase, used: entry.used, isNew: isNew, owner: batch.view.fabric.owner(of: port),
+            newEntries: &batch.entries)
+    }
+
+    /// A client that waits for data would never notice that its server is gone. It replies to a segment outside its window, and
+    /// that reply is reset.
+    private func dismiss(_ entry: DatapathConnection, _ port: Tag) {
+        tracker.remove(entry)
+        guard entry.phase == .open else { return }
+        let (tuple, label) = (entry.tuple, entry.label)
+        let probe = Frame.tcp(
+            etherSource: label.nextHopMAC, etherDestination: label.clientMAC, source: tuple.destination,
+            destination: tuple.source,
+            sourcePort: tuple.destinationPort, destinationPort: tuple.sourcePort, flags: UInt8(TCPFlags.ack))
+        post(.emit([probe], port: port))
+    }
+
+    func withBatch<Result>(_ now: UInt64, _ body: (inout Batch) -> Result) -> Result {
         let view = view.withLock { $0 }
-        guard let bridge = view.bridges[tag] else { return }
-        let tuple = connection.tuple
-        let owner = bridge.ports[tuple.source].map { ConnectionOwner(port: $0, tenant: bridge.tenant) }
-        let isTracked = view.tracks(tuple, on: tag)
-        defer { if !isTracked { tracker.remove(connection) } }
-        for zone in view.zones(of: tuple, on: tag) {
-            if !isTracked, isOvertaken(connection, in: zone) { continue }
-            let outcome = state.adopt(
-                tuple, zone: zone, phase: connection.phase, used: connection.used, owner: owner,
-                newEntries: &changes.entries)
-            if outcome == .refused { return tracker.remove(connection) }
-            if outcome == .news { changes.news.formUnion(Learned.connection(tuple, zone: zone, flags: 0).tags) }
+        var batch = Batch(
+            view: view, now: now, simulator: Simulator(fabric: view.fabric, state: state, scope: view.scope))
+        let result = body(&batch)
+        if !batch.entries.isEmpty { view.replication?.replicate(batch.entries, first: [], now: now) }
+        if !batch.news.isEmpty { post(.invalidate(batch.news)) }
+        return result
+    }
+}
+
+extension DatapathConnection {
+    fileprivate func path(from port: PortIndex, _ simulator: inout Simulator) -> Simulator.EntryPath {
+        simulator.path(of: tuple, sourcePort: translated.sourcePort, label, from: port)
+    }
+
+    /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.
+    fileprivate var isConsistent: Bool {
+        label.target == 0
+            || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)
+    }
+
+    /// - Parameter addresses: those of the endings.
+    fileprivate func isEnded(
+        by endings: EndingSet, _ addresses: Set<IPAddress?>, at port: PortIndex, _ fabric: Fabric,
+        _ simulator: inout Simulator
+    ) -> Bool {
+        let own = fabric.ports[Int(port.value)]
+        let device = own.isRouter ? fabric.routers[Int(own.device)].tag : fabric.bridges[Int(own.device)].tag
+        if endings.ends(tuple, server: translated.destination, in: device) { return true }
+        guard label.isClient, let server = fabric.port(ofKey: label.peer) else { return false }
+        // Most entries need no simulation. Behind a floating IP, the server has another address.
+        if !addresses.contains(nil), !addresses.contains(translated.destination),
+            fabric.owns(fabric.ports[Int(server.value)], translated.destination)
+        {
+            return false
         }
-    }
-
-    /// Whether the row has seen later packets, and lacks no part of the handshake that only the table saw.
-    private func isOvertaken(_ connection: DatapathConnection, in zone: Tag) -> Bool {
-        guard let row = state.life(of: connection.tuple, zone: zone, now: connection.used) else { return false }
-        let addsToHandshake = row.phase == .opening && (connection.phase == .synReceived || connection.phase == .open)
-        return row.used > connection.used && !addsToHandshake
-    }
-
-    private func publish(_ changes: Changes, _ now: UInt64) {
-        view.withLock { $0.replication }?.replicate(changes.entries, first: [], now: now)
-        if !changes.news.isEmpty { onNews(changes.news) }
+        guard case .delivered(let rows) = path(from: port, &simulator) else { return false }
+        return rows.contains {
+            endings.ends($0.tuple, in: $0.zone) || endings.ends($0.tuple, server: translated.destination, in: $0.zone)
+        }
     }
 }

@@ -8,63 +8,102 @@ import Wire
 
 /// Chooses the ports of a host whose connections its datapath may track. Pure.
 package struct TrackingPlan: Sendable {
-    /// A bridge with such ports.
-    struct Bridge: Sendable {
-        var zone: TrackingZone
-        var tenant: Tag
-        /// The tags of these ports, by their addresses.
-        var ports: [IPAddress: Tag] = [:]
+    private var scope = TrackingScope()
+    private var owners: [ConnectionOwner] = []
+    /// Ports that other hosts take for trackable, but that got no zone.
+    private(set) var portsWithoutZone: Set<Tag> = []
+    /// Whether anything in the topology may read connection state.
+    private var isNeeded = false
+
+    /// The zones of a datapath's table.
+    package enum Zones {
+        case noTable
+        /// Only zone 0, which also has the connections of the host with these networks.
+        case shared(hostNetworks: [Prefix])
+        case many
     }
 
-    private(set) var bridges: [Tag: Bridge] = [:]
+    /// Conntrack zones from here on are used. Those of egress links are lower.
+    private static let firstZone: UInt16 = 0x8000
 
-    /// Conntrack zones from here on are used. Those of ways out are lower.
-    private static let firstSlot: UInt16 = 0x8000
-
+    /// The plan before ``TunnelKeys/trackingFormat``.
     package init() {}
 
-    /// - Parameter sharedWith: the host's own networks, if the table has no zones; `nil` if it has.
-    package init(_ topology: Topology, bound: some Sequence<PortPath>, sharedWith hostNetworks: [Prefix]? = nil) {
-        if topology.securityGroups.isEmpty { return }
-        let ports = bound.compactMap { topology.ports[$0] }.filter { port in
-            !port.addresses.isEmpty && topology.settings[port.path.device.tenant]?.needsRows != true
-                && !(hostNetworks ?? []).contains { port.addresses.map(\.address).contains(where: $0.contains) }
+    package init(_ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many) {
+        let topology = fabric.topology
+        scope.isAllowed = true
+        isNeeded =
+            !topology.securityGroups.isEmpty || !topology.chains.isEmpty
+            || fabric.routers.contains { $0.translation >= 0 }
+        guard isNeeded else { return }
+        if case .noTable = zones {
+            scope.isFull = true
+            return
         }
-        // A slot has one bridge: that of the oldest port, and of one in a group if there is any.
-        func rank(_ port: Port) -> (Int, UInt32) { (port.security.isEmpty ? 1 : 0, port.tunnelKey) }
-        var slots: [UInt16: UInt32] = [:]
-        let ofBridge = Dictionary(grouping: ports) { $0.path.device }.map {
-            (device: $0, ports: $1, rank: $1.map(rank).min(by: <) ?? (0, 0))
-        }
-        for (device, ports, _) in ofBridge.sorted(by: { $0.rank < $1.rank }) {
-            guard let id = topology.bridges[device]?.floodKey, id != 0 else { continue }
-            let slot = hostNetworks == nil ? Self.firstSlot | UInt16(truncatingIfNeeded: id) : 0
-            guard slots[slot] ?? id == id else { continue }
-            slots[slot] = id
-            var bridge = Bridge(zone: TrackingZone(id: id, slot: slot), tenant: .tenant(device.tenant))
-            for port in ports { for own in port.addresses { bridge.ports[own.address] = .port(port.path) } }
-            bridges[.bridge(device)] = bridge
+        scope.strictTenants = Set(topology.settings.values.filter(\.needsRows).map { .tenant($0.name) })
+        addEntryHosts(fabric)
+        let ports = bound.compactMap(fabric.port).filter(fabric.isTrackable).map { fabric.ports[Int($0.value)] }
+            .filter { $0.attachment == .local && !scope.strictTenants.contains($0.tenant) }
+        // A contested zone goes to a port in a security group, then to the oldest.
+        for port in ports.sorted(by: {
+            ($0.sentChain < 0 ? 1 : 0, $0.tunnelKey) < ($1.sentChain < 0 ? 1 : 0, $1.tunnelKey)
+        }) {
+            var zone: UInt16? = Self.firstZone | UInt16(truncatingIfNeeded: port.tunnelKey)
+            if case .shared(let networks) = zones {
+                let own = port.isRouter ? [] : fabric.addresses(of: port).map(\.address)
+                zone = own.isEmpty || networks.contains { own.contains(where: $0.contains) } ? nil : 0
+            }
+            guard let zone, scope.ports[zone] == nil else {
+                portsWithoutZone.insert(port.tag)
+                continue
+            }
+            (scope.zones[port.tag], scope.ports[zone]) = (zone, port.tag)
+            owners.append(ConnectionOwner(port: port.tag, tenant: port.tenant))
         }
     }
 
-    /// The zones of the ports that aren't near a limit.
-    package func zones(_ state: StateTable) -> [Tag: TrackingZone] {
-        var zones: [Tag: TrackingZone] = [:]
-        for bridge in bridges.values {
-            for port in bridge.ports.values where !state.isCrowded(ConnectionOwner(port: port, tenant: bridge.tenant)) {
-                zones[port] = bridge.zone
+    private mutating func addEntryHosts(_ fabric: Fabric) {
+        for (name, addresses) in Transit.entries(hosts: fabric.topology.hosts.keys) {
+            let host = TrackingScope.EntryHost(name: name, number: Transit.number(of: addresses[0]))
+            if name == fabric.localHost { scope.ownEntryNumber = host.number }
+            for address in fabric.topology.hosts[name]?.tunnelAddresses.values ?? [:].values {
+                scope.entryHosts[IPAddress(address.innerTunnelAddress)] = host
             }
         }
-        return zones
+    }
+
+    /// The scope with the current use of quotas and of the table.
+    package func scope(_ state: StateTable, isFull: Bool) -> TrackingScope {
+        var scope = scope
+        scope.isFull = scope.isFull || isFull && isNeeded
+        scope.crowded = Set(owners.filter(state.isCrowded).map(\.port))
+        return scope
+    }
+}
+
+extension TrackingScope {
+    /// The tags of the flows that may differ under another scope.
+    package func changes(from old: TrackingScope, localPorts: @autoclosure () -> [Tag]) -> Set<Tag> {
+        var tags = crowded.symmetricDifference(old.crowded)
+        if zones != old.zones {
+            tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
+        }
+        if isAllowed != old.isAllowed { tags.formUnion(localPorts()) }
+        if (isFull, strictTenants, entryHosts) != (old.isFull, old.strictTenants, old.entryHosts) {
+            tags.insert(Self.tag)
+        }
+        return tags
     }
 }
 
 extension TenantSettings {
     /// Whether the tenant has lifetimes or low limits that only rows can enforce from the first packet on.
     fileprivate var needsRows: Bool {
-        let standard = StateLimits.connectionBounds
-        return [.tcpOpening, .tcpEstablished, .tcpClosing, .tcpClosed].contains { lifetimes[$0] != nil }
-            || limits[.connections] ?? .max < standard.perTenant
-            || limits[.connectionsPerPort] ?? .max < standard.perPort
+        let (plain, translated) = (StateLimits.connectionBounds, StateLimits.translationBounds)
+        let defaults: [Limit: Int] = [
+            .connections: plain.perTenant, .connectionsPerPort: plain.perPort, .translations: translated.perTenant,
+            .translationsPerPort: translated.perPort,
+        ]
+        return lifetimes.keys.contains { $0 != .icmp && $0 != .other } || defaults.contains { limits[$0] ?? .max < $1 }
     }
 }

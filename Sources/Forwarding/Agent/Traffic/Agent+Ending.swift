@@ -13,6 +13,7 @@ extension Agent {
     /// doesn't know it.
     @available(*, noasync)
     package func end(_ tuple: ConnectionTuple, of tenant: String) -> Bool {
+        collectConnections()
         let routers = topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router)
         let bridges = topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
         var forms: Set = [tuple, tuple.reversed]
@@ -30,7 +31,7 @@ extension Agent {
                 endings.insert(Ending(form, in: zone))
             }
         }
-        collector?.end(endings, homes: nil, now: monotonicNanoseconds())
+        collector?.end(endings, in: fabric, now: monotonicNanoseconds())
         stateChanged(state.end(endings, now: monotonicNanoseconds()))
         return !endings.isEmpty
     }
@@ -40,7 +41,7 @@ extension PacketThread {
     /// Resets a segment of a connection that was ended. Rules might let it begin the connection again.
     func refuseIfEnded(_ packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
         let key = packet.key
-        guard key.ipProtocol == IPProtocol.tcp,
+        guard key.ipProtocol == IPProtocol.tcp, !isArrival(key),
             key.tcpFlags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack,
             simulator.verdict.missed.contains(where: state.wasEnded)
         else { return }

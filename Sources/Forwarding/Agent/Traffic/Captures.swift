@@ -82,7 +82,9 @@ package final class Captures: Sendable {
             for isInward in [true, false] {
                 var mirror = Mirror(
                     path: Self.mirror(id, at: port, isInward: isInward), target: .capture(id, isInward: isInward))
-                mirror.sources = ["\(port.device.name)/\(port.name)"]
+                let isOutside = port.name == "outside" && topology.ports[port] == nil
+                let sources = isOutside ? topology.ports(of: port.device).map(\.path).filter(\.isOutside) : [port]
+                mirror.sources = Set(sources.map { "\($0.device.name)/\($0.name)" })
                 mirror.direction = isInward ? .in : .out
                 mirror.limit = .init(kilobits: Self.kilobits)
                 topology.mirrors[mirror.path] = mirror

@@ -19,13 +19,14 @@ extension PacketThread {
     /// The account of the last simulation; `nil` if another flow or host counts its packets.
     func account(for key: FlowKey, _ mask: FlowMask) -> FlowAccount? {
         var from: PortIndex?
-        if case .exterior(let port)? = epoch.ingress(key.inPort) { from = port }
+        if case .exterior(let port)? = epoch.ingress(key.inPort), !isArrival(key) { from = port }
         if from == nil, simulator.verdict.drop == nil || key.tunnelID == UInt64(TunnelKeys.probe) { return nil }
-        if simulator.verdict.tracking.first?.step == .lookUp { return nil }
+        if case .lookUp? = simulator.verdict.tracking?.atSender { return nil }
         let isTranslated = simulator.isSourceTranslated
         let hasState = !simulator.verdict.connections.isEmpty || !simulator.verdict.translations.isEmpty
         let continues =
-            key.tcpFlags & mask.bits.tcpFlags & TCPFlags.ack != 0 || hasState && !simulator.verdict.beginsConnection
+            simulator.verdict.tracking?.role ?? .opening != .opening
+            || key.tcpFlags & mask.bits.tcpFlags & TCPFlags.ack != 0 || hasState && !simulator.verdict.beginsConnection
         return FlowAccount(
             tally: counts.tally(of: simulator.verdict, from: from, isSourceTranslated: isTranslated, epoch.fabric),
             isOngoing: simulator.verdict.drop == nil && continues)

@@ -22,7 +22,7 @@ extension TrafficPattern {
         self.init(etherType: key.etherType, isOngoing: isOngoing)
         guard !isOngoing, [EtherType.ipv4, EtherType.ipv6, EtherType.arp].contains(key.etherType) else { return }
         func isWhole(_ bits: (UInt64, UInt64)) -> Bool {
-            (key.etherType == EtherType.ipv6 ? bits.1 : bits.0 >> 32) & 1 == 1
+            key.etherType == EtherType.ipv6 ? bits.1 == .max : bits.0 >> 32 == 0xffff_ffff
         }
         if isWhole(mask.bits.ipSourceWords) { source = key.ipSource }
         if isWhole(mask.bits.ipDestinationWords) { destination = key.ipDestination }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Netlink
 import Wire
 
 /// Translates actions to `OVS_ACTION_ATTR_*`.
@@ -18,6 +19,17 @@ enum ActionCodec {
         static let checkLength: UInt16 = 21
     }
 
+    /// `OVS_CT_ATTR_*`.
+    private enum Conntrack {
+        static let commit: UInt16 = 1
+        static let zone: UInt16 = 2
+        static let mark: UInt16 = 3
+        static let labels: UInt16 = 4
+        static let nat: UInt16 = 6
+        static let eventMask: UInt16 = 8
+        static let timeout: UInt16 = 9
+    }
+
     /// Appends a list of actions.
     ///
     /// - Parameter upcallPort: netlink port ID of the socket for packets that an action passes up.
@@ -31,7 +43,7 @@ enum ActionCodec {
                 out.attribute(2, cookie)
                 out.endNest(nest)
             case .setTunnel(let header): encode(header, into: &out)
-            case .track(let step, let zone, let family): encode(step, zone, family, into: &out)
+            case .track(let step): encode(step, into: &out)
             case .setEthernet(let source, let sourceMask, let destination, let destinationMask):
                 setMasked(OVS.Key.ethernet, into: &out) { out in
                     put48(source.bits & sourceMask, destination.bits & destinationMask, &out)
@@ -122,19 +134,45 @@ enum ActionCodec {
         out.endNest(set)
     }
 
-    private static func encode(
-        _ step: TrackingStep, _ zone: TrackingZone, _ family: AddressFamily, into out: inout MessageBuffer
-    ) {
+    private static func encode(_ step: TrackingStep, into out: inout MessageBuffer) {
         let nest = out.beginNest(Number.track)
-        if zone.slot != 0 { out.attribute(2, zone.slot) }  // OVS_CT_ATTR_ZONE
-        if step == .begin {
-            out.flag(1)  // COMMIT
-            out.attribute(3, (KernelTracker.mark(of: zone.id), UInt32.max))  // MARK
-            out.attribute(8, UInt32(0))  // EVENTMASK: listeners on the host hear nothing of tenants
-            KernelTracker.policy(family).utf8CString.withUnsafeBytes { out.attribute(9, bytes: $0) }  // TIMEOUT
+        let zone: UInt16
+        switch step {
+        case .follow(let own): zone = own
+        case .lookUp(let pass):
+            zone = pass.zone
+            if pass.kind == .reply { out.flag(Conntrack.nat) }
+        case .commit(let commit):
+            zone = commit.zone
+            encode(commit, into: &out)
+        }
+        if zone != 0 { out.attribute(Conntrack.zone, zone) }
+        out.endNest(nest)
+        if case .lookUp(let pass) = step { out.attribute(Number.recirculate, pass.id) }
+    }
+
+    private static func encode(_ commit: TrackingCommit, into out: inout MessageBuffer) {
+        let label = commit.label
+        out.flag(Conntrack.commit)
+        // If both ends open a connection at once, a request arrives for a client's entry, and must not change it.
+        let mask = label.peer == 0 ? ConntrackEncoding.ownMask : ~ConntrackEncoding.loaded
+        out.attribute(Conntrack.mark, (ConntrackEncoding.mark(label), mask))
+        if label.isClient { out.attribute(Conntrack.labels, (ConntrackEncoding.labels(label), UInt64.max, UInt64.max)) }
+        // Listeners on the host get no events for tenants' connections.
+        out.attribute(Conntrack.eventMask, UInt32(0))
+        TimeoutPolicy(label, isTCP: commit.isTCP).name(commit.family).utf8CString.withUnsafeBytes {
+            out.attribute(Conntrack.timeout, bytes: $0)
+        }
+        if commit.nat == .none { return }
+        let nest = out.beginNest(Conntrack.nat)
+        if case .destination(let address, let port) = commit.nat {
+            out.flag(2)  // OVS_NAT_ATTR_DST
+            address.bytes.withUnsafeBytes { out.attribute(3, bytes: $0) }  // IP_MIN
+            out.attribute(5, port)  // PROTO_MIN
+        } else {
+            out.flag(1)  // OVS_NAT_ATTR_SRC
         }
         out.endNest(nest)
-        if step == .lookUp { out.attribute(Number.recirculate, OVS.secondPass) }
     }
 
     private static func setMasked(_ key: UInt16, into out: inout MessageBuffer, _ body: (inout MessageBuffer) -> Void) {

@@ -350,6 +350,8 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         }
     }
 
+    func synchronize() { send() }
+
     func statistics(of id: FlowID, removing: Bool) -> FlowStatistics? {
         send()
         var statistics: FlowStatistics?

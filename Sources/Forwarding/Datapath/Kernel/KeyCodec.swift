@@ -5,8 +5,8 @@ import Wire
 
 /// Numbers of linux/openvswitch.h that the engine uses.
 enum OVS {
-    /// The recirculation id of packets whose connection was looked up.
-    static let secondPass: UInt32 = 1
+    /// `OVS_CS_F_REPLY_DIR`.
+    static let replyDirection: UInt32 = 0x08
     /// Commands for flows, `OVS_FLOW_CMD_*`.
     enum FlowCommand: UInt8 {
         case new = 1
@@ -34,7 +34,9 @@ enum OVS {
         static let tcpFlags: UInt16 = 18
         static let recirculation: UInt16 = 20
         static let mpls: UInt16 = 21
+        static let connectionState: UInt16 = 22
         static let connectionMark: UInt16 = 24
+        static let connectionLabels: UInt16 = 25
         static let nsh: UInt16 = 28
     }
     /// EtherTypes whose headers only the kernel parses.
@@ -76,10 +78,8 @@ enum KeyCodec {
         if !portGoesInside { out.attribute(OVS.Key.inPort, fields.inPort) }
         if isTunnel || shape.hasTunnel { encodeTunnel(fields, isMask: isMask, into: &out) }
         // Also if it is 0: a mask may have no attribute that its key lacks.
-        out.attribute(OVS.Key.recirculation, fields.recirculationID == 0 ? 0 : isMask ? .max : OVS.secondPass)
-        if let zone = shape.foundZone {
-            out.attribute(OVS.Key.connectionMark, isMask ? .max : KernelTracker.mark(of: zone))
-        }
+        out.attribute(OVS.Key.recirculation, fields.recirculationID)
+        if shape.recirculationID != 0 { encode(fields.trackingMatch, isMask: isMask, into: &out) }
         encodeEthernet(fields, into: &out)
         if shape.hasVLAN {
             // Tag protocol and tag come first, the rest is nested.
@@ -100,6 +100,13 @@ enum KeyCodec {
         } else {
             encodeNetwork(fields, shape: shape, isMask: isMask, into: &out)
         }
+    }
+
+    private static func encode(_ match: TrackingMatch?, isMask: Bool, into out: inout MessageBuffer) {
+        let mark = match.map { ConntrackEncoding.mark($0.label) | (isMask ? ConntrackEncoding.ownMask : 0) }
+        out.attribute(OVS.Key.connectionState, match?.isReply == true ? OVS.replyDirection : 0)
+        out.attribute(OVS.Key.connectionMark, mark ?? 0)
+        out.attribute(OVS.Key.connectionLabels, match.map { ConntrackEncoding.labels($0.label) } ?? (0, 0))
     }
 
     private static func encodeTunnel(_ fields: FlowKey, isMask: Bool, into out: inout MessageBuffer) {
@@ -227,14 +234,17 @@ enum KeyCodec {
     private static func decode(_ bytes: UnsafeRawBufferPointer, depth: Int, into key: inout FlowKey) {
         var type = EtherType.llc
         var tag: UInt16?
-        var (pass, connectionMark): (UInt32, UInt32) = (0, 0)
+        var connection: (state: UInt32, mark: UInt32, labels: (UInt64, UInt64)) = (0, 0, (0, 0))
         var inner: UnsafeRawBufferPointer?
         NetlinkReader.forEachAttribute(bytes) { attribute, value in
             switch attribute {
             case OVS.Key.inPort: key.inPort = value.number() ?? 0
             case OVS.Key.mark: key.mark = value.number() ?? 0
-            case OVS.Key.recirculation: pass = value.number() ?? 0
-            case OVS.Key.connectionMark: connectionMark = value.number() ?? 0
+            case OVS.Key.recirculation: key.recirculationID = value.number() ?? 0
+            case OVS.Key.connectionState: connection.state = value.number() ?? 0
+            case OVS.Key.connectionMark: connection.mark = value.number() ?? 0
+            case OVS.Key.connectionLabels where value.count == 16:
+                connection.labels = value.loadUnaligned(as: (UInt64, UInt64).self)
             case OVS.Key.tunnel: decodeTunnel(value, into: &key)
             case OVS.Key.ethernet where value.count >= 12:
                 key.etherSource = MACAddress(bits: load48(value, 0))
@@ -245,7 +255,11 @@ enum KeyCodec {
             default: break
             }
         }
-        if pass != 0 { key.foundZone = KernelTracker.zone(of: connectionMark) }
+        if key.recirculationID != 0,
+            let label = ConntrackEncoding.label(mark: connection.mark, labels: connection.labels)
+        {
+            key.trackingMatch = TrackingMatch(label, isReply: connection.state & OVS.replyDirection != 0)
+        }
         if let tag, let inner, depth < 2 {
             if depth == 0 {
                 key.vlanTCI = tag

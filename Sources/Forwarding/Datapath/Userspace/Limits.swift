@@ -34,5 +34,7 @@ enum UserspaceLimits {
     /// Memory for the floods that wait on one packet thread, bytes, and for those of one ingress port.
     static let (floodBytes, floodBytesPerPort) = (32 << 20, 4 << 20)
     /// Upcalls caused by actions on one packet, nested. This ends action lists that pass the packet up again and again.
-    static let nestedUpcalls = 4
+    static let nestedUpcalls = 6
+    /// Lookups of one packet: for its sender, for its receiver, and again after a collision.
+    static let nestedLookups = 4
 }

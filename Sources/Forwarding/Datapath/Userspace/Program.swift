@@ -21,7 +21,6 @@ struct Program {
         case jumpUnlessMetered
         /// Continues at instruction `a` unless a random number is at most `b`.
         case jumpUnlessSampled
-        /// Step `a` in the zone with the id `port` and the slot `b`.
         case track
         case end
     }
@@ -35,6 +34,8 @@ struct Program {
         var d: UInt64 = 0
         /// Value and mask, owned by the program.
         var fields: UnsafeMutablePointer<(value: FlowKey, mask: FlowKey)>?
+        /// Owned by the program.
+        var step: UnsafeMutablePointer<TrackingStep>?
     }
 
     let instructions: UnsafeMutablePointer<Instruction>
@@ -66,7 +67,10 @@ struct Program {
         users.pointee -= 1
         if users.pointee > 0 { return }
         users.deallocate()
-        for index in 0..<count { instructions[index].fields?.deallocate() }
+        for index in 0..<count {
+            instructions[index].fields?.deallocate()
+            instructions[index].step?.deallocate()
+        }
         instructions.deallocate()
     }
 
@@ -99,8 +103,10 @@ struct Program {
                 list.append(Instruction(code: .setPorts, a: UInt64(ipProtocol), fields: pair(value, mask)))
             case .pushVLAN(let tpid, let tci):
                 list.append(Instruction(code: .pushVLAN, a: UInt64(tpid), b: UInt64(tci & 0xefff)))
-            case .track(let step, let zone, _):
-                list.append(Instruction(code: .track, port: zone.id, a: UInt64(step.rawValue), b: UInt64(zone.slot)))
+            case .track(let step):
+                let pointer = UnsafeMutablePointer<TrackingStep>.allocate(capacity: 1)
+                pointer.initialize(to: step)
+                list.append(Instruction(code: .track, step: pointer))
             case .popVLAN: list.append(Instruction(code: .popVLAN))
             case .truncate(let length): list.append(Instruction(code: .truncate, a: UInt64(max(14, length))))
             case .metered(let meter, let nested):

@@ -2,61 +2,36 @@
 import Synchronization
 import Wire
 
-/// The userspace engine's table of connections. All packet threads share it, because the two directions arrive on different ones.
+/// The userspace datapath's connection table. All packet threads share it, because the two directions arrive on different ones.
 package final class UserspaceTracker: ConnectionTracker {
     private struct Key: Hashable {
         var tuple: ConnectionTuple
-        var zone: TrackingZone
+        var zone: UInt16
         /// The same for both directions.
         var code: UInt64
 
         func hash(into hasher: inout Hasher) { hasher.combine(code) }
+
         static func == (a: Key, b: Key) -> Bool {
             a.code == b.code && a.zone == b.zone && (a.tuple == b.tuple || a.tuple == b.tuple.reversed)
         }
     }
 
-    private struct Entry {
-        var used: UInt64
-        var phase = TrackingPhase.synSent
-        /// The sides that sent a FIN, or the one that sent the reset: bit 0 the client, bit 1 the server.
-        var enders: UInt8 = 0
-
-        func isAlive(_ now: UInt64) -> Bool { now < used &+ UInt64(phase.seconds) &* 1_000_000_000 }
-
-        /// Returns whether the segment fits the connection.
-        mutating func follow(_ flags: UInt16, isReturn: Bool, now: UInt64) -> Bool {
-            let side: UInt8 = isReturn ? 2 : 1
-            if flags & TCPFlags.rst != 0 {
-                (phase, enders) = (.reset, side)
-            } else if flags & TCPFlags.ack == 0 || phase == .synSent && !isReturn {
-                // The answer took another way, so this table won't see the whole connection.
-                return false
-            } else if flags & TCPFlags.syn != 0 {
-                if phase == .synSent { phase = .synReceived }
-            } else if phase == .reset {
-                // The sender of the reset goes on, so it was a late one, which the receiver ignored.
-                if enders == side { (phase, enders) = (.open, 0) }
-            } else if flags & TCPFlags.fin != 0, phase != .closed {
-                (phase, enders) = (.closing, enders | side)
-            } else if enders == 3 {
-                phase = .closed
-            } else if phase == .synReceived, !isReturn {
-                phase = .open
-            }
-            used = now
-            return true
-        }
+    private struct Table {
+        var entries: [Key: TrackerEntry] = [:]
+        /// The original tuples of translated entries, by their translated ones. The entry is usually in another shard.
+        var originals: [Key: ConnectionTuple] = [:]
     }
 
     private final class Shard: Sendable {
-        let entries = Mutex<[Key: Entry]>([:])
+        let table = Mutex(Table())
     }
 
     /// So many that growing or sweeping one holds packets up for less than a millisecond.
     private let shards = (0...UInt8.max).map { _ in Shard() }
     private let seed: UInt64
     private let isRetired = Atomic(false)
+    private static let portAttempts: UInt64 = 128
 
     /// - Parameter seed: a secret, so that nobody can choose tuples that collide.
     package init(seed: UInt64 = .random(in: .min ... .max)) { self.seed = seed }
@@ -64,69 +39,183 @@ package final class UserspaceTracker: ConnectionTracker {
     package var hasZones: Bool { true }
 
     package var occupancy: (count: Int, limit: Int) {
-        (shards.reduce(0) { $0 + $1.entries.withLock { $0.count } }, UserspaceLimits.connections)
+        (shards.reduce(0) { $0 + $1.table.withLock { $0.entries.count } }, UserspaceLimits.connections)
     }
+
+    // MARK: - Packets
+
+    /// Runs a step, and writes the result of a lookup into the key.
+    ///
+    /// - Returns: the tuple that the packet continues with; `nil` if it has to be dropped.
+    package func apply(_ step: TrackingStep, to key: inout FlowKey, now: UInt64) -> ConnectionTuple? {
+        let (tuple, flags) = (key.tuple, key.tcpFlags)
+        func follow(in zone: UInt16) -> DatapathConnection? {
+            match(tuple, zone) { $0.follow(flags, isReply: $1, now: now) }
+        }
+        switch step {
+        case .follow(let zone):
+            _ = follow(in: zone)
+            return tuple
+        case .lookUp(let pass):
+            let found = follow(in: pass.zone)
+            key.recirculationID = pass.id
+            key.trackingMatch = found.map { TrackingMatch($0.label, isReply: $0.tuple != tuple) }
+            guard pass.kind == .reply, let found, found.tuple != tuple else { return tuple }
+            return found.tuple.reversed
+        case .commit(let commit):
+            // The lookup has updated the entry already.
+            if commit.label.isClient, commit.nat == .none, key.trackingMatch != nil { return tuple }
+            let found = match(tuple, commit.zone) { entry, isReply in
+                guard entry.follow(flags, isReply: isReply, now: now) else { return false }
+                if commit.label.peer != 0 { entry.label = commit.label }
+                return true
+            }
+            guard let found else { return begin(tuple, flags, commit, now) }
+            return commit.nat != .none && found.tuple == tuple ? found.translated : tuple
+        }
+    }
+
+    private func begin(_ tuple: ConnectionTuple, _ flags: UInt16, _ commit: TrackingCommit, _ now: UInt64)
+        -> ConnectionTuple?
+    {
+        if commit.label.isClient, isRetired.load(ordering: .relaxed) { return nil }
+        var entry = TrackerEntry(label: commit.label, phase: commit.isTCP ? .synSent : .unanswered, used: now)
+        if commit.isTCP, flags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst) != TCPFlags.syn {
+            guard flags & (TCPFlags.ack | TCPFlags.fin | TCPFlags.rst) == TCPFlags.ack else { return tuple }
+            (entry.phase, entry.isUnconfirmed) = (.open, true)
+        }
+        var translated = tuple
+        if case .destination(let address, let port) = commit.nat {
+            (translated.destination, translated.destinationPort) = (address, port)
+        }
+        for attempt in 0..<Self.portAttempts {
+            if commit.nat == .none || find(translated.reversed, in: commit.zone, now: now)?.tuple ?? tuple == tuple {
+                return insert(entry, tuple, translated, commit.zone) ? translated : nil
+            }
+            translated.sourcePort = 1024 + UInt16(tuple.hash(seed &+ attempt) % 64_512)
+        }
+        return nil
+    }
+
+    // MARK: - Entries
 
     @inline(__always)
-    private func withEntries<Result: Sendable>(
-        _ tuple: ConnectionTuple, _ zone: TrackingZone, _ body: (inout [Key: Entry], Key) -> Result
+    private func withTable<Result: Sendable>(
+        _ tuple: ConnectionTuple, _ zone: UInt16, _ body: (inout Table, Key) -> Result
     ) -> Result {
-        let key = Key(tuple: tuple, zone: zone, code: tuple.hash(seed ^ UInt64(zone.id)))
-        return shards[Int(key.code & 0xff)].entries.withLock { body(&$0, key) }
+        let key = Key(tuple: tuple, zone: zone, code: tuple.hash(seed ^ UInt64(zone)))
+        return shards[Int(key.code & 0xff)].table.withLock { body(&$0, key) }
     }
 
-    /// Notes a SYN. Returns false if it has to be dropped.
-    package func begin(_ tuple: ConnectionTuple, in zone: TrackingZone, now: UInt64) -> Bool {
-        if isRetired.load(ordering: .relaxed) { return false }
-        return withEntries(tuple, zone) { entries, key in
-            if let index = entries.index(forKey: key) {
-                if entries.values[index].isAlive(now), entries.values[index].enders == 0 { return true }
-                // Its key may have the other direction.
-                entries.remove(at: index)
-            }
-            guard entries.count < UserspaceLimits.connections / shards.count else { return false }
-            entries[key] = Entry(used: now)
-            return true
+    /// The entry of a request or reply, if `accepts` agrees.
+    @inline(__always)
+    private func match(_ tuple: ConnectionTuple, _ zone: UInt16, accepts: (inout TrackerEntry, _ isReply: Bool) -> Bool)
+        -> DatapathConnection?
+    {
+        func find(_ table: inout Table, _ key: Key) -> DatapathConnection? {
+            guard let index = table.entries.index(forKey: key) else { return nil }
+            let own = table.entries.keys[index]
+            let isReply = own.tuple != tuple
+            guard !isReply || table.entries.values[index].translated ?? own.tuple == tuple.reversed,
+                accepts(&table.entries.values[index], isReply)
+            else { return nil }
+            return Self.connection(own, table.entries.values[index])
         }
-    }
-
-    /// Notes another segment. Returns whether it belongs to a connection.
-    package func follow(_ tuple: ConnectionTuple, flags: UInt16, in zone: TrackingZone, now: UInt64) -> Bool {
-        withEntries(tuple, zone) { entries, key in
-            guard let index = entries.index(forKey: key), entries[index].value.isAlive(now) else { return false }
-            let isReturn = entries[index].key.tuple != tuple
-            return entries.values[index].follow(flags, isReturn: isReturn, now: now)
+        let (found, original) = withTable(tuple, zone) { table, key in
+            let found = find(&table, key)
+            return (found, found == nil && !table.originals.isEmpty ? table.originals[key] : nil)
         }
+        return found ?? original.flatMap { withTable($0, zone, find) }
     }
 
-    package func find(_ tuple: ConnectionTuple, in zone: TrackingZone, now: UInt64) -> DatapathConnection? {
-        withEntries(tuple, zone) { entries, key in
-            guard let index = entries.index(forKey: key), entries[index].value.isAlive(now) else { return nil }
-            return Self.connection(entries[index].key, entries[index].value)
+    /// Replaces any entry with the tuple. Returns false if the table is full.
+    private func insert(_ entry: TrackerEntry, _ tuple: ConnectionTuple, _ translated: ConnectionTuple, _ zone: UInt16)
+        -> Bool
+    {
+        var entry = entry
+        if translated != tuple { entry.translated = translated }
+        let (old, hasRoom) = withTable(tuple, zone) { table, key in
+            // The old key may have the other direction.
+            let old = table.entries.index(forKey: key).map { table.entries.remove(at: $0) }.map(Self.connection)
+            guard table.entries.count < UserspaceLimits.connections / shards.count else { return (old, false) }
+            table.entries[key] = entry
+            return (old, true)
         }
+        if let old { removeTranslation(of: old) }
+        if hasRoom, translated != tuple { withTable(translated, zone) { $0.originals[$1] = tuple } }
+        return hasRoom
     }
 
-    package func sweep(now: UInt64, _ body: (DatapathConnection) -> Void) {
+    private func removeTranslation(of old: DatapathConnection) {
+        guard old.translated != old.tuple else { return }
+        withTable(old.translated, old.zone) { if $0.originals[$1] == old.tuple { $0.originals[$1] = nil } }
+        // Another thread may have opened the same connection again meanwhile.
+        guard withTable(old.tuple, old.zone, { $0.entries[$1]?.translated }) == old.translated else { return }
+        withTable(old.translated, old.zone) { $0.originals[$1] = old.tuple }
+    }
+
+    package func find(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> DatapathConnection? {
+        match(tuple, zone) { entry, _ in entry.isAlive(now) }
+    }
+
+    package func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) {
         for shard in shards {
-            let alive = shard.entries.withLock { entries in
-                for key in entries.compactMap({ $0.value.isAlive(now) ? nil : $0.key }) { entries[key] = nil }
-                // Give back the memory of a flood.
-                if entries.count < entries.capacity / 8 {
-                    entries = Dictionary(uniqueKeysWithValues: entries.map { ($0, $1) })
+            let (wanted, expired) = shard.table.withLock { table in
+                var (wanted, expired): ([DatapathConnection], [(key: Key, value: TrackerEntry)]) = ([], [])
+                for (key, entry) in table.entries {
+                    if !entry.isAlive(now) {
+                        expired.append((key, entry))
+                    } else if scope == .all || entry.label.isClient && !entry.label.isDNS {
+                        let connection = Self.connection(key, entry)
+                        if scope == .all || !connection.isIdle(now: now) { wanted.append(connection) }
+                    }
                 }
-                return entries.map(Self.connection)
+                for (key, _) in expired { table.entries[key] = nil }
+                table.entries.trim()
+                table.originals.trim()
+                return (wanted, expired)
             }
-            alive.forEach(body)
+            expired.lazy.map(Self.connection).forEach(removeTranslation)
+            wanted.forEach(body)
         }
+    }
+
+    @discardableResult
+    package func add(_ connection: DatapathConnection, now: UInt64) -> Bool {
+        let (tuple, translated, zone) = (connection.tuple, connection.translated, connection.zone)
+        guard find(tuple, in: zone, now: now) == nil, find(translated.reversed, in: zone, now: now) == nil else {
+            return false
+        }
+        return insert(
+            TrackerEntry(label: connection.label, phase: connection.phase, used: connection.used), tuple, translated,
+            zone)
     }
 
     package func remove(_ connection: DatapathConnection) {
-        withEntries(connection.tuple, connection.zone) { entries, key in entries[key] = nil }
+        withTable(connection.tuple, connection.zone) { $0.entries[$1] = nil }
+        removeTranslation(of: connection)
     }
 
     package func retire() { isRetired.store(true, ordering: .relaxed) }
 
-    private static func connection(_ key: Key, _ entry: Entry) -> DatapathConnection {
-        DatapathConnection(zone: key.zone, tuple: key.tuple, phase: entry.phase, used: entry.used)
+    private static func connection(_ key: Key, _ entry: TrackerEntry) -> DatapathConnection {
+        var connection = DatapathConnection(
+            zone: key.zone, key.tuple, translated: entry.translated ?? key.tuple, entry.label, used: entry.used)
+        connection.phase = entry.phase
+        return connection
+    }
+}
+
+extension FrameRewriter {
+    /// Sets the addresses and ports of a TCP or UDP packet.
+    package func setTuple(_ tuple: ConnectionTuple) {
+        let value = FlowKey(tuple, from: .zero, to: .zero)
+        var mask = FlowMask()
+        mask.includeSource(prefix: tuple.family.width)
+        mask.includeDestination(prefix: tuple.family.width)
+        mask.include(.sourcePort)
+        mask.include(.destinationPort)
+        if tuple.family == .ipv4 { setIPv4(value, mask.bits) } else { setIPv6(value, mask.bits) }
+        setPorts(value, mask.bits, ipProtocol: tuple.ipProtocol)
     }
 }

@@ -19,6 +19,7 @@ extension Worker {
         var tunnel: Tunnel?
         var length = Int.max
         var at = 0
+        var isKeyStale = false
         while true {
             let instruction = program.instructions[at]
             at += 1
@@ -29,7 +30,9 @@ extension Worker {
                 length = .max
             case .truncate: length = Int(instruction.a)
             case .userspace: upcall(&frame, cookie: instruction.a)
-            case .track: guard track(instruction, &frame) else { return }
+            case .track:
+                if exchange(&isKeyStale, with: false) { frame.parse() }
+                guard let step = instruction.step, track(step.pointee, &frame) else { return }
             case .setTunnel:
                 tunnel = Tunnel(
                     id: instruction.port, source: UInt32(truncatingIfNeeded: instruction.d >> 32),
@@ -50,21 +53,29 @@ extension Worker {
                 if frame.isQueued { flush() }
                 frame.isQueued = false
                 rewrite(instruction, &frame)
+                isKeyStale = true
             }
         }
     }
 
     /// Returns whether the next actions run.
     @inline(never)
-    private func track(_ instruction: Program.Instruction, _ frame: inout FrameInHand) -> Bool {
-        let zone = TrackingZone(id: instruction.port, slot: UInt16(truncatingIfNeeded: instruction.b))
-        let step = TrackingStep(rawValue: UInt8(truncatingIfNeeded: instruction.a))
-        if step == .begin { return tracker.begin(frame.key.tuple, in: zone, now: now) }
-        let isFound = tracker.follow(frame.key.tuple, flags: frame.key.tcpFlags, in: zone, now: now)
-        if step == .follow { return true }
-        guard frame.key.foundZone == nil else { return false }
-        frame.key.foundZone = isFound ? zone.id : 0
+    private func track(_ step: TrackingStep, _ frame: inout FrameInHand) -> Bool {
+
+        guard let tuple = tracker.apply(step, to: &frame.key, now: now) else { return false }
+        if tuple != frame.key.tuple {
+            if exchange(&frame.isQueued, with: false) { flush() }
+            FrameRewriter(frame.bytes, layout: frame.layout, partialChecksum: frame.offload.hasPartialChecksum)
+                .setTuple(tuple)
+            (frame.key.ipSource, frame.key.sourcePort) = (tuple.source, tuple.sourcePort)
+            (frame.key.ipDestination, frame.key.destinationPort) = (tuple.destination, tuple.destinationPort)
+        }
+        guard case .lookUp = step else { return true }
+        // Flows that look a packet up again and again would never end.
+        guard nestedLookups < UserspaceLimits.nestedLookups else { return false }
+        nestedLookups += 1
         process(&frame)
+        nestedLookups -= 1
         return false
     }
 

@@ -21,8 +21,6 @@ package enum PortSide: UInt8, Sendable, Comparable {
     private static let machineNames = ["tap", "vnet", "vif", "macvtap", "sv-"]
     /// Beginnings of the names of network cards and of interfaces made of cards.
     private static let cardNames = ["eth", "en", "em", "ib", "wl", "bond", "team", "vlan"]
-    /// The owner of ports that `selvage attach` makes.
-    private static let attachmentOwner = "attach"
 
     package init(_ port: Port) {
         guard let interface = port.interface, !port.isMonitor else {
@@ -30,7 +28,7 @@ package enum PortSide: UInt8, Sendable, Comparable {
             return
         }
         if port.segment != nil || port.vxlan != nil || port.card != nil || port.uplink != nil
-            || port.owner == Self.attachmentOwner
+            || port.owner == Port.attachmentOwner
         {
             self = .outside
         } else if port.owner != nil || port.uuid != nil || Self.machineNames.contains(where: interface.hasPrefix)

@@ -6,7 +6,7 @@ import Wire
 struct TunnelEnds: Sendable {
     /// Sorted.
     private var addresses: [UInt32] = []
-    private var udpPorts = [VXLAN.port]
+    private(set) var udpPorts = [VXLAN.port]
     /// One bit for each first byte of ``addresses``. Most packets need no more than this.
     private var firstBytes: InlineArray<4, UInt64> = [0, 0, 0, 0]
     private var ofHosts: [UInt32] = []
@@ -64,6 +64,11 @@ extension Fabric {
     /// Whether a host takes VXLAN at a UDP port.
     @inline(never)
     package func isTunnelPort(_ port: UInt16) -> Bool { tables.tunnelEnds.hasPort(port) }
+
+    @inline(never)
+    package var tunnelPortRange: PortRange {
+        PortRange(tables.tunnelEnds.udpPorts[0], tables.tunnelEnds.udpPorts.last ?? .max)
+    }
 }
 
 extension Tag {

@@ -11,6 +11,8 @@ package struct AddressGroupView {
     /// Whether the first interval holds members.
     package var ipv4BeginsWithMembers: Bool
     package var ipv6BeginsWithMembers: Bool
+    /// Whether a member lies within the transit network.
+    package var namesTransit: Bool
 }
 
 /// An address group as sorted intervals. A lookup is one binary search.
@@ -62,7 +64,7 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
         let (four, six) = (bounds(.ipv4), bounds(.ipv6))
         view = AddressGroupView(
             tag: tag, ipv4: intervals(four), ipv6: intervals(six), ipv4BeginsWithMembers: four.begins,
-            ipv6BeginsWithMembers: six.begins)
+            ipv6BeginsWithMembers: six.begins, namesTransit: members.contains(where: Transit.contains))
         self.arena = arena
     }
 }

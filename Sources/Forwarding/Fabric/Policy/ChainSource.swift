@@ -64,10 +64,18 @@ struct ChainSource {
         }
         for rule in lines {
             let parts = Parts(rule.condition, tenant: path.tenant, group)
-            let entry = ChainEntry(
+            var entry = ChainEntry(
                 dimensions: 0, action: rule.action, target: rule.target, rule: Int32(rule.place), extraStart: 0,
                 freeCount: 0, extraCount: 0)
-            if !rule.condition.isInverted {
+            let condition = rule.condition
+            for (dimension, match) in [(Dimension.source, condition.sources), (.destination, condition.destinations)]
+            where rule.action != .translate && match?.value.contains(where: Transit.contains) == true {
+                entry.transitDimensions |= dimension.bit
+            }
+            if !condition.isInverted {
+                entry.namesSources =
+                    condition.sourceGroup?.isInverted == false
+                    || condition.sources.map { !$0.isInverted && $0.value.allSatisfy { $0.length > 0 } } == true
                 add(entry, parts.sets, parts.extras)
                 continue
             }

@@ -158,7 +158,10 @@ extension PolicyTables {
         guard security.members[group] == nil else { return }
         var members: [PortPath: Set<Prefix>] = [:]
         for port in topology.ports.values where port.path.device.tenant == group.tenant {
-            if port.security.contains(group.name) { members[port.path] = PolicyTables.addresses(of: port) }
+            if port.security.contains(group.name) {
+                let leased = topology.assumptions.leased[port.path] ?? []
+                members[port.path] = PolicyTables.addresses(of: port).filter { !leased.contains($0.address) }
+            }
         }
         security.members[group] = members
         compileMembers(of: group)

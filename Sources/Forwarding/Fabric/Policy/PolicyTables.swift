@@ -107,8 +107,8 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
 
     /// Members of a pool in one address family; `nil`: there is no such pool.
     @inline(__always)
-    package func pool(_ index: Int32, _ family: AddressFamily) -> PoolView? {
-        index < 0 ? nil : pools[Int(index)]?.view(family)
+    package func pool(_ index: Int32, _ family: AddressFamily, onlyLocal: Bool = false) -> PoolView? {
+        index < 0 ? nil : pools[Int(index)]?.view(family, onlyLocal: onlyLocal)
     }
 
     package func poolPath(_ index: Int32) -> DevicePath? { index < 0 ? nil : pathOfPool[Int(index)] }

@@ -47,11 +47,11 @@ extension Topology {
     /// Addresses that a router redirects connections to.
     private func targets(of router: Router) -> Set<IPAddress> {
         var found: Set<IPAddress> = []
-        for name in Set(router.translation.virtual.map(\.pool)) {
+        for name in Set(router.translation.virtual.filter { !Transit.contains(Prefix($0.address)) }.map(\.pool)) {
             let pool = pools[DevicePath(tenant: router.path.tenant, name: name)]
             found.formUnion(pool?.members.map(\.address) ?? [])
         }
-        for rule in router.translation.rules {
+        for rule in router.translation.rules where rule.origin == .configured {
             guard case .destination(let target) = rule.action else { continue }
             found.formUnion((0..<target.count).map(target.address))
         }

@@ -7,6 +7,7 @@ import Wire
 package struct PoolView {
     package var tag: Tag
     package var algorithm: Pool.Algorithm
+    package var locality: Pool.Locality
     /// Time for which a client returns to the same member, seconds; 0: each connection is balanced.
     package var persistence: UInt32
     /// Whether members are checked. Otherwise results of earlier checks are ignored.
@@ -54,6 +55,7 @@ package struct MemberRecord: Sendable {
     package var state: PoolMember.State
     /// See ``PoolMember/identity``.
     package var identity: UInt64
+    package var isLocal: Bool
 }
 
 /// A pool, compiled.
@@ -65,21 +67,26 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
 
     let v4: PoolView
     let v6: PoolView
+    /// The same, where only members on this host accept new connections.
+    let local: (v4: PoolView, v6: PoolView)
     let members: [PoolMember]
     private let arena: Arena
 
     init(_ pool: Pool) {
         let arena = Arena()
-        func view(_ family: AddressFamily) -> PoolView {
+        func view(_ family: AddressFamily, onlyLocal: Bool = false) -> PoolView {
             let members = pool.members.filter { $0.address.family == family }.map(MemberRecord.init)
                 .sorted { $0.identity < $1.identity }
             let byAddress = members.indices.sorted { members[$0].address < members[$1].address }
-            let accepting = members.indices.filter { members[$0].state == .up && members[$0].weight > 0 }
+            let accepting = members.indices.filter {
+                members[$0].state == .up && members[$0].weight > 0 && (members[$0].isLocal || !onlyLocal)
+            }
             let turns = PoolProgram.turns(members, accepting)
             let isHashed = pool.algorithm == .sourceHash || pool.algorithm == .maglev
             let lookup = isHashed ? PoolProgram.lookup(members, accepting) : []
             return PoolView(
-                tag: .pool(pool.path), algorithm: pool.algorithm, persistence: pool.persistence ?? 0,
+                tag: .pool(pool.path), algorithm: pool.algorithm, locality: pool.locality,
+                persistence: pool.persistence ?? 0,
                 isMonitored: pool.monitor != nil,
                 members: arena.keep(members), memberCount: members.count,
                 byAddress: arena.keep(byAddress.map { UInt16($0) }),
@@ -89,11 +96,14 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
                 lookupCount: lookup.count)
         }
         (v4, v6) = (view(.ipv4), view(.ipv6))
+        local = pool.locality == .any ? (v4, v6) : (view(.ipv4, onlyLocal: true), view(.ipv6, onlyLocal: true))
         members = pool.members
         self.arena = arena
     }
 
-    func view(_ family: AddressFamily) -> PoolView { family == .ipv4 ? v4 : v6 }
+    func view(_ family: AddressFamily, onlyLocal: Bool) -> PoolView {
+        onlyLocal ? (family == .ipv4 ? local.v4 : local.v6) : (family == .ipv4 ? v4 : v6)
+    }
 
     /// Makes one round of turns. The turns of a member have equal distances, so that connections don't pile up at a heavy one.
     static func turns(_ members: [MemberRecord], _ accepting: [Int]) -> [UInt16] {
@@ -143,7 +153,7 @@ extension MemberRecord {
     fileprivate init(_ member: PoolMember) {
         self.init(
             address: member.address, port: member.port ?? 0, weight: member.weight, state: member.state,
-            identity: member.identity)
+            identity: member.identity, isLocal: member.isLocal)
     }
 }
 

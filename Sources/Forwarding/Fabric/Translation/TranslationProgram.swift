@@ -26,6 +26,27 @@ package struct TranslationView {
     var portCount: Int
     /// Whether ``ports`` lacks some servers, because there are too many.
     var isPortListTruncated: Bool
+    /// The servers of ``redirected``, sorted by address.
+    var servers: UnsafePointer<ServerPorts>
+    var serverCount: Int
+    /// Whether the router has entry addresses.
+    package var publishes: Bool
+}
+
+/// The smallest ranges with all ports that a server gets redirected connections at. Packets from other ports are no replies to those.
+struct ServerPorts {
+    var address: IPAddress
+    var tcp: PortRange?
+    var udp: PortRange?
+
+    /// - Parameter ipProtocol: `nil` for all.
+    mutating func add(_ ranges: [PortRange], _ ipProtocol: UInt8?) {
+        func widened(_ old: PortRange?) -> PortRange? {
+            ranges.reduce(old) { PortRange(min($0?.first ?? .max, $1.first), max($0?.last ?? 0, $1.last)) }
+        }
+        if ipProtocol ?? IPProtocol.tcp == IPProtocol.tcp { tcp = widened(tcp) }
+        if ipProtocol ?? IPProtocol.udp == IPProtocol.udp { udp = widened(udp) }
+    }
 }
 
 /// Target of a rule or a virtual address.
@@ -44,6 +65,8 @@ package struct TargetRecord: Sendable {
     package var base: Int32
     /// Index of the pool; -1: none, or it doesn't exist.
     package var pool: Int32 = -1
+    /// See ``VirtualAddress/portOffset``.
+    package var portOffset: UInt16 = 0
 }
 
 /// A floating address and the machine that has it. It is translated without state for users behind `port`, and as a redirected
@@ -81,12 +104,17 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var redirected: Set<Prefix> = []
         var internalAddresses: Set<Prefix> = []
         var known: Set<UInt64> = []
+        var servers: [IPAddress: ServerPorts] = [:]
         // Virtual addresses take precedence over rules.
         for (place, virtual) in translation.virtual.enumerated() {
             let (index, members) = pool(virtual.pool)
+            let asked = virtual.ports.sorted().map {
+                PortRange($0.first &+ virtual.portOffset, $0.last &+ virtual.portOffset)
+            }
             for member in members {
                 redirected.insert(Prefix(member.address, length: member.address.family.width))
-                let range = member.port.map { [PortRange($0, $0)] } ?? virtual.ports.sorted()
+                let range = member.port.map { [PortRange($0, $0)] } ?? asked
+                servers[member.address, default: ServerPorts(address: member.address)].add(range, virtual.ipProtocol)
                 if known.count > TranslationView.targetsPerRouter { continue }
                 known.formUnion(TranslationView.targets(member.address, range, virtual.ipProtocol))
             }
@@ -97,7 +125,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             targets.append(
                 TargetRecord(
                     kind: .pool, hasPorts: true, rule: Int32(translation.rules.count + place), first: virtual.address,
-                    count: 1, ports: PortRange(0, 0), base: -1, pool: index))
+                    count: 1, ports: PortRange(0, 0), base: -1, pool: index, portOffset: virtual.portOffset))
         }
         for (place, rule) in translation.rules.enumerated() {
             var line = ChainSource.Line(
@@ -110,6 +138,15 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             case .destination(let target):
                 destinationLines.append(line)
                 targets.append(TargetRecord(target, place, rule.condition))
+                if rule.origin == .masqueradedPort { continue }
+                let matched = rule.condition.isInverted ? Condition() : rule.condition
+                let asked =
+                    matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
+                for address in (0..<target.count).map(target.address) {
+                    servers[address, default: ServerPorts(address: address)].add(
+                        target.ports.map { [$0] } ?? asked,
+                        matched.ipProtocol.flatMap { $0.isInverted ? nil : $0.value })
+                }
                 if let range = target.ports, let ip = rule.condition.ipProtocol, !ip.isInverted {
                     for number in 0..<target.count where known.count <= TranslationView.targetsPerRouter {
                         known.formUnion(TranslationView.targets(target.address(number), [range], ip.value))
@@ -128,6 +165,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
                         TranslationTarget(.init(high: 0, low: 0, family: .ipv4), ports: ports), .masquerade, place))
             }
         }
+        let publishes = router.outside == .hosts && router.routes.contains { Transit.isEntry($0.destination.address) }
+        if publishes { returns.formUnion(Transit.families.map(Transit.entryNetwork)) }
         for port in ports {
             for address in port.addresses {
                 returns.insert(Prefix(address.address, length: address.address.family.width))
@@ -157,7 +196,9 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             floatingByTarget: arena.keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
             floatingCount: floating.count, returns: programs[0].view, redirected: programs[1].view,
             internalAddresses: programs[2].view, answered: programs[3].view, ports: arena.keep(known.sorted()),
-            portCount: known.count, isPortListTruncated: known.count > TranslationView.targetsPerRouter)
+            portCount: known.count, isPortListTruncated: known.count > TranslationView.targetsPerRouter,
+            servers: arena.keep(servers.values.sorted { $0.address < $1.address }), serverCount: servers.count,
+            publishes: publishes)
         view = arena.keep([made])
         sets = programs
         self.arena = arena
@@ -193,6 +234,14 @@ extension TranslationTarget {
 }
 
 extension TranslationView {
+    /// A range with all ports of a server that connections may be redirected to; `nil` if there are none.
+    package func serverPorts(of address: IPAddress, _ ipProtocol: UInt8) -> PortRange? {
+        let low = (0..<serverCount).partitionPoint { servers[$0].address < address }
+        guard low < serverCount, servers[low].address == address else { return nil }
+        return ipProtocol == IPProtocol.tcp
+            ? servers[low].tcp : ipProtocol == IPProtocol.udp ? servers[low].udp : PortRange(0, .max)
+    }
+
     /// Whether connections are redirected to a port of a machine.
     package func isTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
         if portCount == 0 { return false }

@@ -77,6 +77,9 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
         return nil
     }
 
+    /// Whether a port or its tenant has used half of its limit.
+    package func isCrowded(_ owner: ConnectionOwner) -> Bool { quota.isCrowded(owner) }
+
     /// Sets the limits for ports and tenants. Existing connections stay.
     package mutating func setBounds(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds]) {
         quota.standard = standard

@@ -124,19 +124,6 @@ package struct ConnectionTable: ~Copyable {
         return .new
     }
 
-    /// Counts a connection that another host reported first to its owner here. Returns false if a limit is reached.
-    package mutating func claim(_ tuple: ConnectionTuple, zone: Tag, for owner: ConnectionOwner) -> Bool {
-        guard let slot = slot(hash(tuple, zone), tuple, zone), slot.pointee.owner == ConnectionQuota.nobody else {
-            return true
-        }
-        guard let place = records.admit(owner, total: index.count - 1) else { return false }
-        slot.pointee.owner = place
-        return true
-    }
-
-    /// Whether a port or its tenant has used half of its limit.
-    package func isCrowded(_ owner: ConnectionOwner) -> Bool { records.quota.isCrowded(owner) }
-
     /// Counts a new connection. It is refused if another one has the same hash.
     @inline(__always)
     private mutating func admit(_ owner: ConnectionOwner?, _ hash: UInt64) -> UInt32? {

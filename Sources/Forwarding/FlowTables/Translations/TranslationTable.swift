@@ -103,9 +103,10 @@ package struct TranslationTable: ~Copyable {
     ///   - isReturn: whether the packet goes to the client.
     ///   - flags: TCP flags of the packet, or of all packets since the last call.
     ///   - owner: port and tenant that a new connection is counted to.
+    ///   - displaces: see ``TranslationUse/isFromDatapath``.
     package mutating func note(
         _ original: ConnectionTuple, _ reply: ConnectionTuple, zone: Tag, isReturn: Bool, flags: UInt16 = 0,
-        owner: ConnectionOwner? = nil, now: UInt64
+        owner: ConnectionOwner? = nil, displaces: Bool = false, now: UInt64
     ) -> NoteOutcome {
         let flags = UInt8(truncatingIfNeeded: flags)
         let (first, second) = (hash(original, zone), hash(reply, zone))
@@ -131,7 +132,7 @@ package struct TranslationTable: ~Copyable {
             displace(Int32(truncatingIfNeeded: index[first] ?? 0), by: second, now)
         }
         if let slot = slot(second) {
-            guard isOver(slot, now) else { return .conflict }
+            guard displaces || isOver(slot, now) else { return .conflict }
             before = max(before, slot.pointee.stamp)
             remove(Int32(truncatingIfNeeded: index[second] ?? 0), now)
         }

@@ -17,6 +17,13 @@ package struct TranslationUse: Sendable, Hashable {
     /// Whether this is the first connection to a machine's own address that the router notes. If the machine has a floating address,
     /// its flows have to match single connections from then on.
     package var isFirstDirect = false
+    /// Whether a datapath translates this way already. The row then replaces any other with the same reply tuple.
+    package var isFromDatapath = false
+
+    /// Whether requests go to another address or port than they were sent to.
+    package var isRedirected: Bool {
+        original.destination != reply.source || original.destinationPort != reply.sourcePort
+    }
 
     package init(zone: Tag, original: ConnectionTuple, reply: ConnectionTuple, isNew: Bool, isReturn: Bool) {
         self.zone = zone
@@ -49,6 +56,11 @@ extension Tag {
     /// Whether a router has noted connections to a machine's own address.
     package static func direct(_ address: IPAddress, zone: Tag) -> Tag {
         Tag(bits: mix(address.high ^ address.low ^ 0xd12e_c700_0000_0029, zone.bits))
+    }
+
+    /// The member that a client returns to.
+    package static func affinity(of client: IPAddress, pool: Tag) -> Tag {
+        Tag(bits: mix(client.high ^ pool.bits, client.low &+ 0xba1a_9ced_5eed_0019))
     }
 
     /// The fragments of one packet in a router.

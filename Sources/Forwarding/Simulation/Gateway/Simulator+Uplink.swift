@@ -80,8 +80,9 @@ extension Simulator {
             return true
         }
         if key.destinationPort != DaemonPorts.bgp {
-            verdict.mask.include(.sourcePort)
-            guard key.sourcePort == DaemonPorts.bgp else { return false }
+            guard readPort(key.sourcePort, isSource: true, in: PortRange(DaemonPorts.bgp, DaemonPorts.bgp)) else {
+                return false
+            }
         }
         // Machines that share the port's address may use BGP with others, and strangers must not reach the daemon. If the
         // configuration has a snippet, only the operator knows the peers, so all are accepted.

@@ -38,7 +38,9 @@ extension Simulator {
         guard key.ipProtocol == IPProtocol.udp else { return nil }
         // Later fragments have no ports, and are useless without the first.
         verdict.mask.include(.ipFragment)
-        guard key.ipFragment != FragmentKind.later else { return nil }
+        guard key.ipFragment != FragmentKind.later,
+            readPort(key.destinationPort, isSource: false, in: fabric.tunnelPortRange)
+        else { return nil }
         verdict.mask.include(.destinationPort)
         return fabric.isTunnelPort(key.destinationPort) ? .hostTunnel : nil
     }

@@ -7,10 +7,7 @@ import Wire
 /// Connection tracking. A connection is looked up only if a rule reads its state. The flow then matches this connection alone.
 extension Simulator {
     mutating func connectionClass(_ place: FilterContext) -> ConnectionClass {
-        if let kind = assumed?.kind {
-            if isInGroups { assumed?.isReadByGroups = true } else { assumed?.isReadByChains = true }
-            return kind
-        }
+        if let role = assumed?.role { return assumedClass(role, place) }
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
         verdict.mask.include(.ipProtocol)

@@ -28,7 +28,7 @@ extension Simulator {
         -> Bool
     {
         if chain < 0 { return true }
-        switch run(chain, place, 0) {
+        switch published?.isReply == false ? runForPublished(chain, place) : run(chain, place, 0) {
         case .accept, .end, .translate: return true
         case .drop:
             drop(.filtered, at: port)
@@ -38,15 +38,6 @@ extension Simulator {
             reject(at: port, place, packet)
             return false
         }
-    }
-
-    /// The same for the chain of a port's security groups.
-    mutating func passes(
-        groups chain: Int32, _ place: FilterContext, at port: Int32, _ packet: borrowing SimulatedPacket
-    ) -> Bool {
-        isInGroups = portRecords[Int(port)].attachment != .peer
-        defer { isInGroups = false }
-        return passes(chain, place, at: port, packet)
     }
 
     /// Whether any entry of a list matches. The list has only conditions, and no actions.
@@ -70,6 +61,7 @@ extension Simulator {
         depend(on: chain.tag)
         let words = chain.words
         guard words > 0 else { return .end }
+        if chain.transitDimensions & Dimension.destination.bit != 0 { findPublishedReply(place) }
         ruleSteps &+= words
         let bits = scratch + scratchTop
         scratchTop += words
@@ -96,6 +88,7 @@ extension Simulator {
                 continue
             }
             verdict.rules.append(RuleReference(chain: index, rule: entry.rule))
+            if entry.namesSources { published?.hasMatchedSource = true }
             if isTracing, verdict.rules.count <= Chain.rulesPerChain { noteRule(index, entry) }
             switch entry.action {
             case .accept: return .accept
@@ -141,6 +134,11 @@ extension Simulator {
             let number = left.trailingZeroBitCount
             left &= left - 1
             read |= 1 &<< UInt16(truncatingIfNeeded: number)
+            if published?.dimension.rawValue == number {
+                narrowByClient(chain, bits)
+                if bits[at >> 6] &>> UInt64(truncatingIfNeeded: at) & 1 == 0 { return false }
+                continue
+            }
             let row = chain.rows + row(number, chain, place) &* chain.words
             var word = at >> 6
             repeat {
@@ -216,7 +214,7 @@ extension Simulator {
         }
     }
 
-    private mutating func address(_ view: DimensionView, _ address: IPAddress, _ isIP: Bool, isSource: Bool) -> Int {
+    mutating func address(_ view: DimensionView, _ address: IPAddress, _ isIP: Bool, isSource: Bool) -> Int {
         guard isIP else { return view.absentRow }
         let index: Int
         let bits: Int
@@ -234,13 +232,31 @@ extension Simulator {
         return first + index
     }
 
-    /// The row of a TCP, UDP or SCTP port. The flow matches its first 4, 8, 12 or 16 bits: enough to distinguish it from adjacent
-    /// ranges, while masks stay few.
+    /// The row of a TCP, UDP or SCTP port.
     private mutating func port(_ view: DimensionView, _ value: UInt16, shift: UInt64) -> Int {
         let index = view.values.find(UInt64(value))
-        let bits = (view.values.bits(UInt64(value), index, width: 16) + 3) & ~3
-        verdict.mask.bits.words[15] |= (0xffff << UInt64(16 - bits) & 0xffff) << shift
+        includePort(bits: view.values.bits(UInt64(value), index, width: 16), shift: shift)
         return view.values.firstRow + index
+    }
+
+    /// Whether a port of the packet is in a range. The flow matches only the bits that decide this.
+    mutating func readPort(_ port: UInt16, isSource: Bool, in range: PortRange) -> Bool {
+        func bits(apartFrom other: UInt16) -> Int { (port ^ other).leadingZeroBitCount + 1 }
+        let count =
+            range.contains(port)
+            ? max(
+                range.first == 0 ? 0 : bits(apartFrom: range.first - 1),
+                range.last == .max ? 0 : bits(apartFrom: range.last + 1))
+            : bits(apartFrom: port < range.first ? range.first : range.last)
+        includePort(bits: count, shift: isSource ? 0 : 16)
+        return range.contains(port)
+    }
+
+    /// Matches the first 1, 4, 8, 12 or 16 bits of a port, so that masks stay few. One bit covers all ephemeral ports.
+    @inline(__always)
+    private mutating func includePort(bits: Int, shift: UInt64) {
+        let rounded = bits == 1 ? 1 : (bits + 3) & ~3
+        verdict.mask.bits.words[15] |= (0xffff << UInt64(16 - rounded) & 0xffff) << shift
     }
 
     // MARK: - Conditions of single entries
@@ -264,8 +280,8 @@ extension Simulator {
         case .destinationMAC:
             verdict.mask.bits.words[7] |= extra.mask
             return (key.etherDestination.bits & extra.mask == extra.value) != extra.isInverted
-        case .sourceGroup: return isInGroup(extra, key.ipSource, isSource: true)
-        case .destinationGroup: return isInGroup(extra, key.ipDestination, isSource: false)
+        case .sourceGroup: return isInGroup(extra, place, isSource: true)
+        case .destinationGroup: return isInGroup(extra, place, isSource: false)
         }
     }
 
@@ -286,12 +302,22 @@ extension Simulator {
         return extra.isInverted
     }
 
-    private mutating func isInGroup(_ extra: ChainExtra, _ address: IPAddress, isSource: Bool) -> Bool {
+    private mutating func isInGroup(_ extra: ChainExtra, _ place: FilterContext, isSource: Bool) -> Bool {
         guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6, extra.reference >= 0 else {
             return extra.whenAbsent
         }
         let group = fabric.tables.policy.groups[Int(extra.reference)]
         depend(on: group.tag)
+        if group.namesTransit, !isSource { findPublishedReply(place) }
+        var address = isSource ? key.ipSource : key.ipDestination
+        if let client = published, client.isReply != isSource {
+            address = client.address
+            depend(on: .members(of: group.tag))
+            if group.namesTransit, let transit = client.transit, group.holds(transit).isMember {
+                address = transit
+                published?.hasUsedTransit = true
+            }
+        }
         let isMember: Bool
         let bits: Int
         if address.family == .ipv4 {

@@ -88,14 +88,11 @@ extension Simulator {
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
         let isUDP = key.ipProtocol == IPProtocol.udp && key.ipFragment != FragmentKind.later
-        if isUDP {
-            verdict.mask.include(.sourcePort)
-            if key.sourcePort == 67 { return refuse(.rogueServer, index) }
-        }
+        if isUDP, readPort(key.sourcePort, isSource: true, in: PortRange(67, 67)) { return refuse(.rogueServer, index) }
         guard hasAddresses else { return true }
         if readSource(port) { return true }
         // A machine without an address requests one (RFC 2131 section 4.1).
-        if isUDP, key.sourcePort == 68 {
+        if isUDP, readPort(key.sourcePort, isSource: true, in: PortRange(68, 68)) {
             verdict.mask.include(.destinationPort)
             verdict.mask.includeSource(prefix: 32)
             if key.ipSource.high == 0, key.destinationPort == 67 { return true }
@@ -110,9 +107,9 @@ extension Simulator {
         verdict.mask.include(.ipFragment)
         guard showsProtocol(packet) else { return refuse(.hiddenHeader, index) }
         let isWhole = key.ipFragment != FragmentKind.later
-        if key.ipProtocol == IPProtocol.udp, isWhole {
-            verdict.mask.include(.sourcePort)
-            if key.sourcePort == 547 { return refuse(.rogueServer, index) }
+        if key.ipProtocol == IPProtocol.udp, isWhole, readPort(key.sourcePort, isSource: true, in: PortRange(547, 547))
+        {
+            return refuse(.rogueServer, index)
         }
         let isICMP = key.ipProtocol == IPProtocol.icmpv6 && isWhole
         if isICMP {

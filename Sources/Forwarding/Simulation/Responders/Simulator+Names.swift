@@ -25,8 +25,9 @@ extension Simulator {
         guard isTCP || key.ipProtocol == IPProtocol.udp else { return false }
         verdict.mask.include(.ipFragment)
         guard key.ipFragment == FragmentKind.none else { return false }
-        verdict.mask.include(.destinationPort)
-        guard key.destinationPort == DNSQuery.port else { return false }
+        guard readPort(key.destinationPort, isSource: false, in: PortRange(DNSQuery.port, DNSQuery.port)) else {
+            return false
+        }
         verdict.isCacheable = false
         let bytes = transportBytes(packet)
         guard !bytes.isEmpty, !key.etherSource.isGroup, key.sourcePort != DNSQuery.port else {

@@ -61,8 +61,7 @@ extension Simulator {
         guard key.ipProtocol == IPProtocol.udp else { return false }
         verdict.mask.include(.ipFragment)
         guard key.ipFragment == FragmentKind.none else { return false }
-        verdict.mask.include(.destinationPort)
-        return key.destinationPort == port
+        return readPort(key.destinationPort, isSource: false, in: PortRange(port, port))
     }
 
     /// The payload of a datagram of DHCP or DHCPv6; empty if it is too long. A verdict that read it can't become a flow.

@@ -17,15 +17,19 @@ extension Simulator {
     ///
     /// - Parameter fallback: the packet's known connection, which it follows if no member takes new ones.
     mutating func balance(
-        _ index: Int32, _ place: FilterContext, _ packet: borrowing SimulatedPacket, fallback: TranslationMatch? = nil
+        _ target: TargetRecord, _ place: FilterContext, _ packet: borrowing SimulatedPacket,
+        fallback: TranslationMatch? = nil
     ) -> Bool {
+        let index = target.pool
         let pool = fabric.tables.policy.pool(index, key.ipDestination.family)
+        let asked = key.destinationPort &+ target.portOffset
+        if let hash = assumed?.target { return keepMember(hash, of: pool, asked: asked, place) }
         var chosen: (MemberRecord, String)?
-        if let pool { chosen = choose(pool, place) }
+        if let pool { chosen = chooseByLocality(pool, index, place) }
         if chosen == nil, fallback == nil, let pool {
             // A host whose node is down may still forward, or be back before the client gives up.
             translating.acceptsLostHosts = true
-            chosen = choose(pool, place)
+            chosen = chooseByLocality(pool, index, place)
         }
         guard let pool, let (member, why) = chosen else {
             if let pool, let fallback {
@@ -55,19 +59,55 @@ extension Simulator {
         translating.balance = BalanceChoice(
             pool: .balance(pool.tag, zone: place.device), member: member.identity, client: key.ipSource,
             seconds: pool.persistence)
+        if member.port == 0, target.portOffset != 0 { choices?.shiftedPorts.append(asked) }
         let name = fabric.tables.policy.poolPath(index)?.name ?? ""
         return redirect(
-            to: member.address, port: member.port == 0 ? nil : member.port, isFloating: false,
+            to: member.address, port: member.port != 0 ? member.port : target.portOffset == 0 ? nil : asked,
+            isFloating: false,
             "pool \(name), \(why)", place)
     }
 
-    private mutating func choose(_ pool: PoolView, _ place: FilterContext) -> (MemberRecord, String)? {
-        let own = Tag.balance(pool.tag, zone: place.device)
-        if pool.persistence > 0, let known = state.member(of: key.ipSource, pool: own),
-            let member = pool.member(known), member.state != .down, isHealthy(member, pool, own, place)
-        {
-            return (member, "like the client's last connection")
+    /// Sends a packet to the member that its entry in the datapath names.
+    private mutating func keepMember(_ hash: UInt32, of pool: PoolView?, asked: UInt16, _ place: FilterContext) -> Bool
+    {
+        guard let pool, hash != 0 else { return obstruct(.otherTarget) }
+        for member in UnsafeBufferPointer(start: pool.members, count: pool.memberCount) {
+            let port = member.port == 0 ? asked : member.port
+            guard TrackingLabel.hash(ofTarget: member.address, port: port) == hash else { continue }
+            // Rows decide where datagrams go instead, so the entry gets its rows in any case.
+            guard isAmidConnection || assumed?.sourcePort != nil || takesPackets(member, pool, place) else { break }
+            return redirect(to: member.address, port: port, isFloating: false, "tracked", place)
         }
+        return obstruct(.otherTarget)
+    }
+
+    private mutating func chooseByLocality(_ pool: PoolView, _ index: Int32, _ place: FilterContext) -> (
+        MemberRecord, String
+    )? {
+        let own = Tag.balance(pool.tag, zone: place.device)
+        if assumed != nil { depend(on: pool.tag) }
+        if pool.persistence > 0 {
+            verdict.mask.includeSource(prefix: 128)
+            if assumed != nil { depend(on: .affinity(of: key.ipSource, pool: own)) }
+            if let known = state.member(of: key.ipSource, pool: own), let member = pool.member(known),
+                member.state != .down,
+                member.isLocal || pool.locality != .require, isHealthy(member, pool, own, place)
+            {
+                return (member, "like the client's last connection")
+            }
+            assumed?.isBalancedByNode = true
+        }
+        if pool.locality != .any,
+            let local = fabric.tables.policy.pool(index, key.ipDestination.family, onlyLocal: true)
+        {
+            if let (member, why) = choose(local, own, place) {
+                return (member, why + " among the members on this host")
+            }
+        }
+        return pool.locality == .require ? nil : choose(pool, own, place)
+    }
+
+    private mutating func choose(_ pool: PoolView, _ own: Tag, _ place: FilterContext) -> (MemberRecord, String)? {
         guard pool.acceptingCount > 0 else { return nil }
         if let choices { return (pool.members[Int(pool.accepting[choices.pick(among: pool.acceptingCount)])], "any") }
         let (first, why, hash) = propose(pool, own, place)
@@ -90,6 +130,7 @@ extension Simulator {
 
     /// Whether a member has passed its checks, and its host answers.
     mutating func isHealthy(_ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext) -> Bool {
+        if pool.isMonitored, assumed != nil { depend(on: .health(of: member.identity, pool: own)) }
         if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
         return translating.acceptsLostHosts || !isOnLostHost(member, from: place.inPort)
     }
@@ -111,12 +152,19 @@ extension Simulator {
     private mutating func propose(
         _ pool: PoolView, _ own: Tag, _ place: FilterContext
     ) -> (MemberRecord, String, UInt64) {
+        if assumed != nil, pool.algorithm != .sourceHash {
+            let counts = pool.algorithm == .leastConnections
+            if !counts, pool.persistence == 0, isSenderBusy || pool.acceptingCount == 1 { return spread(pool, own) }
+            assumed?.isBalancedByNode = true
+            assumed?.needsRows = counts
+        }
         switch pool.algorithm {
         case .roundRobin:
             let turn = state.turn(of: own)
             let member = pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])]
             return (member, "by turns", mix(turn | 1 << 63, own.bits))
         case .sourceHash:
+            verdict.mask.includeSource(prefix: 128)
             let hash = mix(key.ipSource.high ^ 0x5e1f_ba1a, key.ipSource.low &+ 0x9e37_79b9_7f4a_7c15)
             return (draw(pool, hash), "by the client's address", hash)
         case .maglev:
@@ -126,6 +174,34 @@ extension Simulator {
             let hash = translating.tuple?.directedHash(0x1ea5) ?? 0
             return (leastUsed(pool, hash, own, place), "with the fewest connections", hash)
         }
+    }
+
+    /// Chooses a member by a few bits of the source port, so that one flow serves all connections with these bits.
+    private mutating func spread(_ pool: PoolView, _ own: Tag) -> (MemberRecord, String, UInt64) {
+        let bits = spreadBits(pool)
+        // Linux connects from even ports.
+        let field = (UInt16(1) << bits - 1) << 1
+        verdict.mask.bits.sourcePort |= field
+        var turn = UInt64((key.sourcePort & field) >> 1)
+        if key.ipProtocol == IPProtocol.udp {
+            // Clients of NTP, SIP and others all have the same source port.
+            let (word, shift): (Int, UInt64) = key.etherType == EtherType.ipv4 ? (11, 32) : (12, 0)
+            let low = UInt64(1) << min(bits, 3) - 1
+            verdict.mask.bits.words[word] |= low << shift
+            turn += key.words[word] >> shift & low
+        }
+        // Members that get one value more differ between ports, and between networks. Routers always match the first byte.
+        turn += mix(portRecords[Int(ingressPort)].tag.bits ^ key.words[11] >> 56, own.bits) >> 32
+        return (
+            pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])], "by source port",
+            mix(turn | 1 << 63, own.bits)
+        )
+    }
+
+    /// Enough for shares within an eighth of the weights. A member that is down needs several values, to share them among the others.
+    private mutating func spreadBits(_ pool: PoolView) -> Int {
+        let exact = Int.bitWidth - (pool.turnCount - 1).leadingZeroBitCount
+        return pool.turnCount <= 2 ? exact : min(10, exact + 3)
     }
 
     /// Chooses the member with the fewest connections for its weight. Only a few members are compared, drawn by hash.

@@ -8,8 +8,8 @@ import Wire
 /// and would answer it directly, from an address that the client didn't contact. So the bridge between them sends such answers to
 /// the router.
 ///
-/// The router moves the client's port below ``Simulator/firstFreePort``, where systems open no connections. Answers are recognized
-/// by that port, so connections to the server's own address need no record.
+/// Replies to direct connections look the same, so these get a row as well. Version 0.4.0 keeps none, and recognizes hairpin replies
+/// by a port below ``Simulator/firstFreePort``. So a router that decides by rows moves the client's port there.
 extension Simulator {
     /// Lowest port that systems use for connections they open: 32,768 for Linux, 49,152 for others (RFC 6335 section 6).
     static let firstFreePort: UInt16 = 0x8000
@@ -35,7 +35,8 @@ extension Simulator {
             let place = FilterContext(inPort: link, outPort: link, device: router.tag)
             translating = TranslationProgress(view: router.translation)
             defer { translating = TranslationProgress() }
-            guard findAnswered(view, place, packet) else { return false }
+            assumed?.routers.append((router.tag, own.mac))
+            guard findAnswered(view, place, packet), noteDirectNeighbor(view, place, packet) else { return false }
             // Direct connections are noted as translations to themselves. Their answers bypass the router.
             guard let match = translating.match, match.side == .reply, match.reply != match.original.reversed else {
                 continue
@@ -49,6 +50,36 @@ extension Simulator {
             return true
         }
         return true
+    }
+
+    private var notesDirectNeighbors: Bool { mutating get { scope.isAllowed && key.ipProtocol != IPProtocol.sctp } }
+
+    /// Keeps the row of a connection to a server's own address. Returns false if the packet ends here.
+    private mutating func noteDirectNeighbor(
+        _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
+    ) -> Bool {
+        guard scope.isAllowed else { return true }
+        verdict.mask.include(.ipProtocol)
+        verdict.mask.include(.ipFragment)
+        guard notesDirectNeighbors, hasPorts, key.ipFragment != FragmentKind.later,
+            !verdict.translations.contains(where: { $0.zone == place.device }),
+            translating.match != nil || asksTarget(view)
+        else { return true }
+        guard lookUp(place, packet) else { return false }
+        if let match = translating.match {
+            guard !match.isRedirected, match.side == .original || match.reply == match.original.reversed else {
+                return true
+            }
+            if match.side == .original { setSource(key.ipSource, port: match.reply.destinationPort) }
+            use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
+            return true
+        }
+        let tuple = key.tuple
+        guard mayBegin, let port = freeSourcePort(for: tuple, of: tuple, place) else { return true }
+        translating.isDirect = true
+        return propose(
+            tuple, tuple, source: port == tuple.sourcePort ? nil : tuple.source, port: port, "as its own port is taken",
+            place)
     }
 
     /// Whether the frame is untagged or has a priority tag only, as routers accept.
@@ -80,20 +111,20 @@ extension Simulator {
             }
             return true
         }
-        guard hasPorts else { return true }
+        guard hasPorts, isRedirected(view) else { return true }
         verdict.mask.include(.sourcePort)
         guard view.pointee.mayBeTarget(key.ipSource, key.sourcePort, key.ipProtocol) else { return true }
-        var half = FlowKey()
-        half.destinationPort = Self.firstFreePort
-        verdict.mask.bits.words[15] |= half.words[15]
-        guard key.destinationPort < Self.firstFreePort else { return true }
-        return lookUp(place, packet)
+        guard
+            notesDirectNeighbors
+                || readPort(key.destinationPort, isSource: false, in: PortRange(0, Self.firstFreePort - 1))
+        else { return true }
+        return rulesOutReply() && lookUp(place, packet)
     }
 
     /// Looks up the connection of the packet that such a server's ICMP error quotes.
     private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
-        guard let quoted, key.ipDestination == quoted.source, quoted.sourcePort < Self.firstFreePort,
+        guard let quoted, key.ipDestination == quoted.source, scope.isAllowed || quoted.sourcePort < Self.firstFreePort,
             view.pointee.mayBeTarget(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
         else { return }
         // An answer to the quoted packet would have the reverse tuple.
@@ -107,9 +138,11 @@ extension Simulator {
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ tuple: ConnectionTuple,
         of original: ConnectionTuple, toward next: IPAddress
     ) -> UInt16? {
+        verdict.mask.includeSource(prefix: 128)
         guard view.pointee.isTarget(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
             bringsAnswers(place, tuple, toward: next)
         else { return nil }
+        if assumed != nil { return freeSourcePort(for: tuple, of: original, place) }
         let near = portRecords[Int(portRecords[Int(place.outPort)].peer)]
         let others = (fabric.tables.hairpins[near.device] ?? []).map {
             routerRecords[Int(portRecords[Int($0)].device)].tag

@@ -28,7 +28,9 @@ extension Simulator {
             {
                 depend(on: .direct(key.ipSource, zone: place.device))
                 if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
-                    guard lookUp(place, packet, isLate: true) else { return false }
+                    guard rulesOutReply(atAnyPort: true), assumed != nil || lookUp(place, packet, isLate: true) else {
+                        return false
+                    }
                     if let match = translating.match { return finish(match, place) }
                 }
                 if isTracing {
@@ -37,8 +39,10 @@ extension Simulator {
                 setSource(floating.address, port: nil)
                 return true
             }
-            if !translating.isRedirected, !translating.isLookedUp {
-                guard lookUp(place, packet, isLate: true) else { return false }
+            if !translating.isRedirected, !translating.isLookedUp,
+                view.pointee.floating(of: key.ipSource, port: nil) != nil
+            {
+                guard rulesOutReply(atAnyPort: true), lookUp(place, packet, isLate: true) else { return false }
                 if let match = translating.match { return finish(match, place) }
             }
         }
@@ -53,6 +57,7 @@ extension Simulator {
             target = nil
         }
         if target == nil, !translating.isRedirected, !isCheck { return true }
+        if assumed != nil, target != nil { return obstruct(.sourceNAT) }
         guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
         if !translating.isLookedUp {
             guard lookUp(place, packet, isLate: true) else { return false }
@@ -74,6 +79,7 @@ extension Simulator {
         if translating.isFloating, let floating = view.pointee.floating(of: key.ipSource, port: nil),
             place.inPort == place.outPort || target == nil
         {
+            if assumed != nil { return obstruct(.sourceNAT) }
             // An inside client with a floating address of its own appears under that address.
             return propose(original, tuple, source: floating.address, port: nil, "its floating address", place)
         } else if let target {
@@ -86,24 +92,40 @@ extension Simulator {
                     original, tuple, source: tuple.source, port: port, "as client and server are neighbors", place)
             }
             request = masquerade(tuple, .translation, place, toward: next)
+        } else if published?.needsSourceNAT == true, Transit.isEntry(original.destination) {
+            return hideClient(original, tuple, place)
         } else {
             request = nil
         }
         guard let request else {
             // The client may use this port for the same server already, by another of the server's addresses.
-            guard let port = state.sourcePort(keeping: tuple, of: original, zone: place.device) else {
+            guard let port = freeSourcePort(for: tuple, of: original, place) else {
                 return refuse(.portsExhausted, place)
             }
             let isSame = port == tuple.sourcePort
             return propose(
                 original, tuple, source: isSame ? nil : tuple.source, port: port, "as its own port is taken", place)
         }
+        if assumed != nil { return obstruct(.sourceNAT) }
         // Connections without ports or an identifier couldn't be told apart.
         guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
         switch state.source(for: request) {
         case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new", place)
         case .pending, .exhausted: return refuse(.portsExhausted, place)
         }
+    }
+
+    /// Replaces a published port's client by the entry address. Only this host uses that address, so its ports need no blocks.
+    private mutating func hideClient(_ original: ConnectionTuple, _ tuple: ConnectionTuple, _ place: FilterContext)
+        -> Bool
+    {
+        if assumed != nil { return obstruct(.sourceNAT) }
+        var hidden = tuple
+        hidden.source = original.destination
+        guard let port = freeSourcePort(for: hidden, of: original, place) else { return refuse(.portsExhausted, place) }
+        return propose(
+            original, tuple, source: hidden.source, port: port, "because the router has another route to the client",
+            place)
     }
 
     private mutating func sourceRequest(
@@ -127,7 +149,7 @@ extension Simulator {
         return SourceRequest(zone: place.device, tuple: tuple, first: address.address, count: 1, ports: ports)
     }
 
-    private mutating func propose(
+    mutating func propose(
         _ original: ConnectionTuple, _ tuple: ConnectionTuple, source: IPAddress?, port: UInt16?, _ why: String,
         _ place: FilterContext
     ) -> Bool {

@@ -30,7 +30,8 @@ extension Simulator {
         if alwaysFollowsConnection(match) { return true }
         guard isAmidConnection else { return false }
         if let floating { return floating.target == match.reply.source }
-        return view.pointee.redirected.holds(match.reply.source).isMember
+        return view.pointee.serverPorts(of: match.reply.source, key.ipProtocol)?.contains(match.reply.sourcePort)
+            == true
     }
 
     /// State of a connection to a floating address.
@@ -50,7 +51,7 @@ extension Simulator {
                 ? .valid : stateOfLostServer
         }
         guard let pool = fabric.tables.policy.pool(target.pool, server.family),
-            let member = pool.member(at: server, port: port, asked: match.original.destinationPort)
+            let member = pool.member(at: server, port: port, asked: match.original.destinationPort &+ target.portOffset)
         else { return stateOfLostServer }
         // A connection that begins on the ports of a closed one is balanced afresh.
         if isOpening, match.isEnding { return .replaced }
@@ -85,7 +86,7 @@ extension Simulator {
     }
 
     /// Whether a member still serves its existing connections.
-    private mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
+    mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.isMonitored { depend(on: .health(of: member.identity, pool: own)) }
         let isServing = member.state != .down && isHealthy(member, pool, own, place)

@@ -48,6 +48,7 @@ extension Simulator {
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
+        assumed?.routers.append((place.device, nil))
         let isLater = key.ipFragment == FragmentKind.later
         if isICMP, !isLater {
             verdict.mask.include(.sourcePort)
@@ -64,8 +65,9 @@ extension Simulator {
             guard lookUpFragment(place, packet), let match = translating.match else { return true }
             return apply(match, place)
         }
-        if mayReturn || isRedirected(view) {
-            guard lookUp(place, packet) else { return false }
+        // Only rows know the replies to SNAT. An assumption holds if a rule redirects the packet, which is checked below.
+        if mayReturn && assumed == nil || isRedirected(view) {
+            guard rulesOutReply(), lookUp(place, packet) else { return false }
             if let match = translating.match, followsConnection(match, floating, view) { return apply(match, place) }
         }
         if let floating {
@@ -80,12 +82,18 @@ extension Simulator {
             return redirect(to: floating.target, port: nil, isFloating: true, "by floating address", place)
         }
         guard case .translate(let index) = run(view.pointee.destinationChain, place, 0) else {
+            if mayReturn, assumed != nil { return obstruct(.sourceNAT) }
             guard let match = translating.match else { return noteDirect(view, place, packet) }
             if isAmidConnection { return endRemoved(match, place, packet) }
             translating.match = nil
             return noteDirect(view, place, packet)
         }
         guard lookUp(place, packet) else { return false }
+        if mayReturn, isUnknownDatagram, !Transit.isEntry(key.ipDestination),
+            readPort(key.destinationPort, isSource: false, in: .translation)
+        {
+            return obstruct(.mayBeReply)
+        }
         let target = view.pointee.targets[Int(index)]
         var fallback: TranslationMatch?
         if let match = translating.match {
@@ -97,7 +105,7 @@ extension Simulator {
             }
             translating.match = nil
         }
-        if target.kind == .pool { return balance(target.pool, place, packet, fallback: fallback) }
+        if target.kind == .pool { return balance(target, place, packet, fallback: fallback) }
         guard target.first.family == key.ipDestination.family else { return true }
         return redirect(to: target, place)
     }
@@ -108,14 +116,11 @@ extension Simulator {
         to machine: IPAddress, _ view: UnsafePointer<TranslationView>, _ place: FilterContext,
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        if hasPorts, key.ipFragment != FragmentKind.later, view.pointee.redirected.holds(machine).isMember {
-            verdict.mask.include(.destinationPort)
-            if view.pointee.isTarget(machine, key.destinationPort, key.ipProtocol) {
-                guard lookUp(place, packet) else { return false }
-                if let match = translating.match, match.reply.source == machine { return apply(match, place) }
-                translating.match = nil
-                translating.isRedirected = mayBegin
-            }
+        if hasPorts, key.ipFragment != FragmentKind.later, asksTarget(at: machine, view) {
+            guard lookUp(place, packet) else { return false }
+            if let match = translating.match, match.reply.source == machine { return apply(match, place) }
+            translating.match = nil
+            translating.isRedirected = mayBegin
         }
         if isTracing { noteTranslation("destination \(key.ipDestination) is \(machine), by floating address", place) }
         setDestination(machine, port: nil)
@@ -124,10 +129,12 @@ extension Simulator {
     }
 
     /// Whether the packet may be an answer from a machine that connections are redirected to.
-    private mutating func isRedirected(_ view: UnsafePointer<TranslationView>) -> Bool {
+    mutating func isRedirected(_ view: UnsafePointer<TranslationView>) -> Bool {
         let (isMember, bits) = view.pointee.redirected.holds(key.ipSource)
         verdict.mask.includeSource(prefix: isMember ? 128 : rounded(bits, key.ipSource.family.width))
-        return isMember
+        guard isMember, hasPorts, key.ipFragment != FragmentKind.later else { return isMember }
+        guard let ports = view.pointee.serverPorts(of: key.ipSource, key.ipProtocol) else { return false }
+        return readPort(key.sourcePort, isSource: true, in: ports)
     }
 
     /// Notes a connection to the own address of a machine that other connections are redirected to. The machine's answers to both
@@ -135,7 +142,10 @@ extension Simulator {
     private mutating func noteDirect(
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard asksFloating(view, place) || asksTarget(view) else { return true }
+        if !asksTarget(view) {
+            guard asksFloating(view, place) else { return true }
+            if assumed != nil { return obstruct(.floatingOwner) }
+        }
         guard lookUp(place, packet) else { return false }
         if let match = translating.match { return apply(match, place) }
         guard mayBegin else { return true }
@@ -145,12 +155,18 @@ extension Simulator {
     }
 
     /// Whether the destination is a port that connections are redirected to.
-    private mutating func asksTarget(_ view: UnsafePointer<TranslationView>) -> Bool {
+    mutating func asksTarget(_ view: UnsafePointer<TranslationView>) -> Bool {
         let (isMember, bits) = view.pointee.redirected.holds(key.ipDestination)
         verdict.mask.includeDestination(prefix: isMember ? 128 : rounded(bits, key.ipDestination.family.width))
-        guard isMember, hasPorts else { return false }
+        return isMember && hasPorts && asksTarget(at: key.ipDestination, view)
+    }
+
+    private mutating func asksTarget(at server: IPAddress, _ view: UnsafePointer<TranslationView>) -> Bool {
+        guard let ports = view.pointee.serverPorts(of: server, key.ipProtocol),
+            readPort(key.destinationPort, isSource: false, in: ports)
+        else { return false }
         verdict.mask.include(.destinationPort)
-        return view.pointee.isTarget(key.ipDestination, key.destinationPort, key.ipProtocol)
+        return view.pointee.isTarget(server, key.destinationPort, key.ipProtocol)
     }
 
     /// Whether the packet goes to the own address of a machine with a floating one, and comes from where the floating one is used.
@@ -165,6 +181,9 @@ extension Simulator {
     private mutating func redirect(to target: TargetRecord, _ place: FilterContext) -> Bool {
         // Choose by the client's address, so that all its connections reach the same target.
         let hash = mix(key.ipSource.high ^ 0x5e1f, key.ipSource.low)
+        if target.count > 1 || target.base < 0 && target.ports.first != target.ports.last {
+            verdict.mask.includeSource(prefix: 128)
+        }
         let address = target.address(
             choices?.pick(among: target.count) ?? Int(truncatingIfNeeded: hash >> 33) % target.count)
         var port: UInt16?
@@ -190,6 +209,8 @@ extension Simulator {
                 "destination \(name(key.ipDestination, key.destinationPort)) is \(name(address, port)), \(why())", place
             )
         }
+        verdict.mask.includeDestination(prefix: 128)
+        if hasPorts { verdict.mask.include(.destinationPort) }
         translating.isRedirected = true
         translating.isFloating = isFloating
         setDestination(address, port: port)
@@ -223,6 +244,7 @@ extension Simulator {
     /// Whether the packet may be the first of its connection.
     var mayBegin: Bool {
         mutating get {
+            if assumed != nil { return true }
             if key.ipProtocol == IPProtocol.tcp {
                 readFlags()
                 verdict.mask.bits.words[9] |= 0x04 << 48
@@ -244,6 +266,10 @@ extension Simulator {
     ) -> Bool {
         if translating.isLookedUp { return true }
         translating.isLookedUp = true
+        if assumed != nil {
+            assumeTranslation(place)
+            return true
+        }
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
         var tuple = ConnectionTuple(

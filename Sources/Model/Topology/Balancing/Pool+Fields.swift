@@ -13,7 +13,10 @@ extension PoolMember: CustomStringConvertible {
     }
 
     /// Identifies the member in its pool, as in `10.0.1.11 port 8080`.
-    package var name: String { port.map { "\(address) port \($0)" } ?? "\(address)" }
+    package var name: String { (selector ?? "\(address)") + (port.map { " port \($0)" } ?? "") }
+
+    /// As in `lan/vm`, `alias web` or `group web`; `nil` for a member with an address.
+    package var selector: String? { workload ?? alias.map { "alias \($0)" } ?? group.map { "group \($0)" } }
 
 }
 
@@ -36,6 +39,8 @@ extension Pool: TenantObject {
             "Seconds that a client returns to its member"
         )
         .planned { [("persistence", $0.persistence.map { "\($0) s" } ?? "")] },
+        Field("locality", \.locality, .choice, "Whether connections go to members on the host where they enter").since(
+            11),
         Field("monitor", \.monitor, .optional(.record()), "Health checks").planned {
             [("monitor", $0.monitor?.description ?? "")]
         },
@@ -62,15 +67,35 @@ extension Pool: TenantObject {
 
 extension PoolMember: Record {
     package static let blank = PoolMember(.blank)
-    package static let spelling = Spelling("PoolMember", short: "address")
+    package static let spelling = {
+        var spelling = Spelling("PoolMember", short: "address")
+        spelling.shortByText = { $0.contains(where: \.isLetter) && PortPath("tenant/\($0)") != nil ? "workload" : nil }
+        return spelling
+    }()
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "The server's address").required(),
+        Field("address", \.address, .address, "The server's address").usually("none").written { member, _ in
+            member.selector == nil
+        },
+        Field("workload", \.workload, .optional(.workload), "Or a port, with its configured or leased addresses")
+            .excludes("address").since(11),
+        Field("alias", \.alias, .optional(.name), "Or all ports with this name or alias").excludes(
+            "address", "workload"
+        ).since(11),
+        Field("group", \.group, .optional(.name), "Or all ports in this security group").excludes(
+            "address", "workload", "alias"
+        ).since(11),
         Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used"),
         Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
         Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
     ]
 
     package var caption: String? { name }
+
+    package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
+        if given["address"] == nil, selector == nil {
+            throw Mistake("names no server", "add address, workload, alias or group")
+        }
+    }
 }
 
 extension VirtualAddress: Record {

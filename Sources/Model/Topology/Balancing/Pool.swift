@@ -16,9 +16,18 @@ package struct Pool: Sendable, Equatable {
         case maglev
     }
 
+    /// Whether connections go to members on the host where they enter the virtual network.
+    package enum Locality: String, Sendable, CaseIterable {
+        case any
+        /// Other members get connections only while no local one does.
+        case prefer
+        case require
+    }
+
     /// Unique among the tenant's pools.
     package var path: DevicePath
     package var algorithm = Algorithm.roundRobin
+    package var locality = Locality.any
     /// Seconds that a client sticks to its member after its last new connection; `nil` balances each connection.
     package var persistence: UInt32?
     package var members: [PoolMember] = []
@@ -45,7 +54,15 @@ package struct PoolMember: Sendable, Hashable {
         case down
     }
 
+    /// Unspecified in a member that selects workloads.
     package var address: IPAddress
+    /// Selectors in place of an address: a `bridge/port`, a DNS name of ports, or a security group. See ``Topology/resolved(on:leases:)``.
+    package var workload: String?
+    package var alias: String?
+    package var group: String?
+    /// Not stored: the port that a selector found, and whether the member is on the host that forwards.
+    package var selected: PortPath?
+    package var isLocal = false
     /// `nil` keeps the packet's destination port.
     package var port: UInt16?
     /// Relative share, 0 to ``largestWeight``. 0: no new connections.
@@ -74,6 +91,9 @@ package struct VirtualAddress: Sendable, Hashable {
     package var ports: Set<PortRange>
     /// The pool of the router's tenant that serves them.
     package var pool: String
+
+    /// Not stored: added to the client's port, with overflow, for members without a port of their own.
+    package var portOffset: UInt16 = 0
 
     /// Limit per router.
     package static let perRouter = 1024

@@ -21,7 +21,12 @@ extension Topology {
             if !seen.insert(member.name).inserted {
                 found.add(own, "is there twice", remedy: "give it a larger weight instead")
             }
-            if !isHost(member.address) {
+            if let group = member.group, securityGroups[DevicePath(tenant: pool.path.tenant, name: group)] == nil {
+                found.add(
+                    own, "security group \(group) does not exist",
+                    remedy: "add it to tenant \(pool.path.tenant), or name another")
+            }
+            if member.selector == nil, !isHost(member.address) {
                 found.add(
                     own, "\(member.address) isn't a valid machine address",
                     remedy: "name addresses that machines can have")

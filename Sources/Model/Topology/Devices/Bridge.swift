@@ -12,6 +12,8 @@ package struct Bridge: Sendable, Equatable {
     /// The tunnel key under which a flooded frame travels once to each host with ports of this bridge; 24 bits.
     package var floodKey: UInt32 = 0
     package var filters = Filters()
+    /// Default security groups, see ``Topology/security(of:)``.
+    package var security: Set<String> = []
     /// Addresses that it gives to machines, by network.
     package var dhcp: [DHCPSubnet] = []
     /// IPv6 prefixes for router advertisements.
@@ -43,6 +45,10 @@ extension Bridge: TenantObject {
             .inAPI("subnets").always(in: .api),
         Field("inbound", \.filters.inbound, .optional(.name), "Chain for frames that enter").naming("chain"),
         Field("outbound", \.filters.outbound, .optional(.name), "Chain for frames that leave").naming("chain"),
+        Field(
+            "security", \.security, .set(.name).protecting(unless: "security: []"),
+            "Security groups of workload ports that name none; 8 at most"
+        ).naming("security-group").since(11),
         Field("dhcp", \.dhcp, .records().switched(off: []), "Networks in which machines get addresses")
             .planned { $0.dhcp.map { ("dhcp \($0.subnet)", $0.words(without: "subnet")) } },
         Field("ra", \.advertised, .records().switched(off: [], on: AdvertisedPrefix.all), "IPv6 router advertisements")
@@ -73,6 +79,11 @@ extension Bridge: TenantObject {
         where range.count == 0 || !subnets.contains(where: { $0.contains(range.first) && $0.contains(range.last) }) {
             found.add(
                 path, "assign \(range) is no range of its networks", remedy: "write FIRST-LAST, both in one subnet")
+        }
+        if security.count > SecurityGroup.groupsPerPort {
+            found.add(
+                path, "has \(security.count) security groups, \(SecurityGroup.groupsPerPort) at most",
+                remedy: "merge some groups")
         }
         topology.checkDHCP(of: self, &found)
         topology.checkAdvertised(of: self, &found)

@@ -11,7 +11,7 @@ extension ObjectKind {
         let byRules: [ObjectKind] =
             switch self {
             case Chain.kind, PortGroup.kind: [Chain.kind, Bridge.kind, Router.kind]
-            case SecurityGroup.kind: [Chain.kind, Bridge.kind, Router.kind, SecurityGroup.kind]
+            case SecurityGroup.kind: [Chain.kind, Bridge.kind, Router.kind, SecurityGroup.kind, Pool.kind]
             case AddressGroup.kind: [Chain.kind, Router.kind, SecurityGroup.kind]
             default: []
             }

@@ -54,14 +54,12 @@ package struct Publication: Record {
     package static let fields: [Field] = [
         Field("protocol", \.transport, .choice, "IP protocol"),
         Field("port", \.ports, .hostPorts, "Ports of the hosts").required(),
-        Field("to", \.machine, .optional(machineName), "The machine's port").excludes("pool"),
+        Field("to", \.machine, .optional(.workload), "The machine's port").excludes("pool"),
         Field("pool", \.pool, .optional(.name), "Pool of the tenant, in place of `to`"),
         Field("target", \.target, .optional(.number(1...65_535)), "First port there").usually("`port`"),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that publish it").usually("all"),
         Field("address", \.address, .optional(.address), "One address of the hosts").usually("all"),
     ]
-
-    private static let machineName = Form<String>.checked("bridge/port") { PortPath("tenant/\($0)") != nil }
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         if machine == nil, pool == nil { throw Mistake("leads nowhere", "add to: BRIDGE/PORT, or pool: NAME") }
@@ -85,4 +83,9 @@ extension Form<PortRange> {
         portRange.syntax, portRange.schema,
         parse: { text, _ in PortRange(text).flatMap { $0.first > 0 && $0.first <= $0.last ? $0 : nil } },
         write: portRange.write)
+}
+
+extension Form<String> {
+    /// A port of the same tenant.
+    static let workload = checked("bridge/port") { PortPath("tenant/\($0)") != nil }
 }

@@ -52,7 +52,10 @@ extension Topology {
         return zip(1..., router.publications).flatMap { number, publication -> [VirtualAddress] in
             guard let name = publication.pool else { return [] }
             let members = pools[DevicePath(tenant: router.path.tenant, name: name)]?.members ?? []
-            let families = members.isEmpty ? [.ipv4] : Set(members.map(\.address.family))
+            var families = members.isEmpty ? [.ipv4] : Set(members.filter { $0.selector == nil }.map(\.address.family))
+            if members.contains(where: { $0.selector != nil }) {
+                families.formUnion(ports.linked(of: router.path).flatMap(\.addresses).map(\.address.family))
+            }
             return (addresses[name] ?? []).filter { families.contains($0.family) }.map { address in
                 VirtualAddress(
                     id: "publish \(number) \(address.family)", address, ipProtocol: publication.transport.number,

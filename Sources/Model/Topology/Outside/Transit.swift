@@ -10,6 +10,7 @@ package enum Transit {
     /// The MAC that routers send to.
     package static var hostMAC: MACAddress { MACAddress(bits: 0x0e5e_1f00_0002) }
 
+    private static let entryNumbers = 0x2000..<0x4000
     private static let poolNumbers = 0x4000..<0x8000
     private static let hostNumbers = 0x8000..<0xffff
 
@@ -22,15 +23,38 @@ package enum Transit {
 
     /// The addresses of each host, one of each family.
     package static func hosts(_ names: some Sequence<String>) -> [String: [IPAddress]] {
-        addresses(of: names, in: hostNumbers)
+        addresses(of: Set(names).sorted(), in: hostNumbers)
     }
 
     /// The virtual addresses of a router's published pools, one of each family.
     package static func pools(of router: Router) -> [String: [IPAddress]] {
-        addresses(of: router.publications.compactMap(\.pool), in: poolNumbers)
+        addresses(of: Set(router.publications.compactMap(\.pool)).sorted(), in: poolNumbers)
     }
 
-    private static func address(_ number: Int, _ family: AddressFamily) -> IPAddress {
+    /// Entry addresses: a host sends connections for its published ports to an address of its own in the router. That keeps the
+    /// client's address, and the router's NAT entry remembers which host must get the replies.
+    ///
+    /// - Parameter others: names for further entry addresses. They don't change the addresses of earlier names.
+    package static func entries(hosts: some Sequence<String>, others: [String] = []) -> [String: [IPAddress]] {
+        addresses(of: hosts.sorted() + others, in: entryNumbers)
+    }
+
+    package static func entryNetwork(_ family: AddressFamily) -> Prefix {
+        Prefix(address(entryNumbers.lowerBound, family), length: family.width - 13)
+    }
+
+    package static func isEntry(_ address: IPAddress) -> Bool { entryNetwork(address.family).contains(address) }
+
+    /// Whether a network lies within the transit network.
+    package static func contains(_ prefix: Prefix) -> Bool {
+        prefix.length >= prefix.family.width - 16 && network(prefix.family).contains(prefix.address)
+    }
+
+    package static func number(of address: IPAddress) -> UInt16 {
+        UInt16(truncatingIfNeeded: address.family == .ipv4 ? address.high >> 32 : address.low)
+    }
+
+    package static func address(_ number: Int, _ family: AddressFamily) -> IPAddress {
         family == .ipv4
             ? IPAddress(IPv4Address(bits: 0xc613_0000 | UInt32(number)))
             : IPAddress(high: 0xfdc0_5e1f_a9e0_0001, low: UInt64(number), family: .ipv6)
@@ -40,7 +64,7 @@ package enum Transit {
     private static func addresses(of names: some Sequence<String>, in numbers: Range<Int>) -> [String: [IPAddress]] {
         var taken: Set<Int> = []
         var found: [String: [IPAddress]] = [:]
-        for name in Set(names).sorted().prefix(numbers.count) {
+        for name in names.prefix(numbers.count) where found[name] == nil {
             var offset = Int(stableHash(name) % UInt64(numbers.count))
             while !taken.insert(offset).inserted { offset = (offset + 1) % numbers.count }
             found[name] = families.map { address(numbers.lowerBound + offset, $0) }

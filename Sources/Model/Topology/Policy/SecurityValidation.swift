@@ -69,7 +69,7 @@ extension Topology {
         if !port.allowed.isEmpty, port.security.isEmpty {
             problem(
                 "has allowed addresses and is in no security group",
-                "without a group everything is allowed: put it into one, or leave allowed out")
+                "name its groups in its own security, or leave allowed out")
         }
     }
 }

@@ -35,7 +35,8 @@ package struct Translation: Sendable, Hashable {
             case .masquerade, .accept: break
             }
         }
-        return answered
+        // Entry addresses have routes to their hosts.
+        return answered.filter { !Transit.isEntry($0) }
     }
 
     /// Whether nothing is translated.
@@ -71,6 +72,14 @@ package struct TranslationRule: Sendable, Hashable {
         case accept
     }
 
+    /// Where a rule comes from. Only configured rules are stored.
+    package enum Origin: Sendable {
+        case configured, publishedPort
+        /// A published port whose connections all get SNAT as well, so that other traffic of the target needs no state.
+        case masqueradedPort
+    }
+
+    package var origin = Origin.configured
     /// Names the rule in its router.
     package var id: String
     /// May use only fields that are constant within a connection.

@@ -82,7 +82,7 @@ package struct Mirror: Sendable, Equatable {
 
     /// The port that a source names; `nil` of a device.
     package func port(of source: String) -> PortPath? {
-        source.contains("/") ? PortPath("\(path.tenant)/\(source)") : nil
+        source.firstIndex(of: "/").map { PortPath(device: device(of: source), name: String(source[$0...].dropFirst())) }
     }
     /// The device that a source names, or whose port it does.
     package func device(of source: String) -> DevicePath {

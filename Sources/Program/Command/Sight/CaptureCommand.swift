@@ -10,7 +10,7 @@ struct CaptureCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "capture", abstract: "Write the frames that pass a port as pcapng.",
         discussion: """
-            Any port on any host will do, also those of routers and links.
+            Any port on any host will do, also those of routers and links. ROUTER/outside stands for a router's links to all hosts.
 
               selvage capture acme/web/vm1 | tcpdump -nlr -
               selvage capture acme/gw/web -w link.pcapng --seconds 60

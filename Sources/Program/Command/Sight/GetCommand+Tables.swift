@@ -3,7 +3,7 @@ import Answers
 import ArgumentParser
 
 extension GetCommand {
-    /// Lists routes, leases or virtual addresses. Returns false for other kinds.
+    /// Lists routes, leases, VIPs or published ports. Returns false for other kinds.
     func showTable() async throws -> Bool {
         switch kind {
         case "route", "routes":
@@ -34,12 +34,25 @@ extension GetCommand {
                     ? [start + ["none", "", "", "", ""]]
                     : vip.members.map { start + [$0.name, $0.state, $0.health, "\($0.connections)", $0.reason ?? ""] }
             }
+        case "published":
+            try await show("published", ["HOSTS", "ADDRESS", "SERVICE", "TO", "SET BY"], none: "no published ports") {
+                (item: PublishedAnswer) in
+                let target = item.pool.map { "pool \($0)" } ?? "\(item.workload ?? "") port \(item.targets)"
+                return [
+                    [
+                        item.hosts.isEmpty ? "all" : item.hosts.joined(separator: ", "), item.address ?? "all",
+                        "\(item.protocol) \(item.ports)", target, item.owner,
+                    ]
+                ]
+            }
         default: return false
         }
         return true
     }
 
-    private func show<Item: Codable & Sendable>(_ table: String, _ header: [String], _ rows: (Item) -> [[String]])
+    private func show<Item: Codable & Sendable>(
+        _ table: String, _ header: [String], none: String? = nil, _ rows: (Item) -> [[String]]
+    )
         async throws
     {
         if host != nil { throw Complaint("--host is for ports: all hosts have the same \(table)", ExitStatus.usage) }
@@ -48,7 +61,7 @@ extension GetCommand {
         let answer: TableAnswer<Item> = try await client.value(
             "GET", "/v1/\(table)", query: given(["tenant": tenant, "device": filtered.device]))
         if answer.items.isEmpty, filtered.device?.contains("/") != false { try await filtered.checkFilters() }
-        try output.show(answer.items) { output.table(header, answer.items.flatMap(rows), none: "no \(table)") }
+        try output.show(answer.items) { output.table(header, answer.items.flatMap(rows), none: none ?? "no \(table)") }
         if answer.count > answer.items.count {
             note("\(answer.count - answer.items.count) more were left out: use --tenant or --device")
         }

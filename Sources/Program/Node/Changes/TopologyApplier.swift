@@ -6,6 +6,7 @@ import Log
 import Store
 import Synchronization
 import Topology
+import Wire
 
 /// Applies each new topology to the agent. Revisions that arrive while one is being applied are applied together.
 ///
@@ -25,6 +26,8 @@ final class TopologyApplier: NodeService {
     private let progress = Mutex(Progress())
     /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
     private let standingIn = Mutex<[DevicePath: String]>([:])
+    /// The leases and the cluster format that the topology in force was derived with.
+    private let inputs = Mutex<(leases: [PortPath: [IPAddress]], format: UInt8)>(([:], 0))
     /// When the replica last got a new topology, monotonic nanoseconds.
     let lastChange = Atomic<UInt64>(0)
 
@@ -47,9 +50,8 @@ final class TopologyApplier: NodeService {
     /// Applies the first topology, on the caller's thread.
     func start() {
         replica.observe { [self] in if $0.topology { lastChange.store(monotonicNanoseconds(), ordering: .relaxed) } }
-        followFormat()
         let topology = identityFile.topology(of: replica.state)
-        agent.apply(topology.withOutside(on: agent.host), beforeForwarding: takeOverPorts)
+        agent.apply(derive(topology), beforeForwarding: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
 
@@ -63,7 +65,13 @@ final class TopologyApplier: NodeService {
                     pass.now + .nanoseconds($0) - .nanoseconds(monotonicNanoseconds())
                 }
             },
-            Controller("format", on: [.clusterChanged], thread: thread) { [self] _ in followFormat() },
+            Controller("format", on: [.clusterChanged], every: .seconds(1), thread: thread) { [self] _ in
+                let (leases, format) = inputs.withLock { $0 }
+                if format != replica.withState({ $0.format }) || leases.contains(where: { agent.leases(at: $0) != $1 })
+                {
+                    runtime.fire(.localTopologyChanged)
+                }
+            },
         ]
     }
 
@@ -79,10 +87,12 @@ final class TopologyApplier: NodeService {
     private func apply() {
         let topology = identityFile.topology(of: replica.state)
         let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
+        let pools = agent.topology.pools
         agent.apply(
-            agent.captures.addingMirrors(to: topology).withOutside(on: agent.host).withMonitorPorts(
+            agent.captures.addingMirrors(to: derive(topology)).withMonitorPorts(
                 from: standingIn.withLock { $0 }, on: agent.host))
         Log.datapath.debug("topology applied", metadata: ["revision": "\(topology.revision)"])
+        if agent.topology.pools != pools { runtime.fire(.membersChanged) }
         if hasOtherTunnels { runtime.fire(.tunnelsChanged) }
         let ready = progress.withLock { progress in
             progress.applied = topology.revision
@@ -93,8 +103,21 @@ final class TopologyApplier: NodeService {
         for waiter in ready { waiter.continuation.resume(returning: true) }
     }
 
-    private func followFormat() {
-        if replica.withState({ $0.format }) >= TunnelKeys.trackingFormat { agent.allowTracking() }
+    /// The topology that this host forwards by.
+    private func derive(_ stored: Topology) -> Topology {
+        let format = replica.withState { $0.format }
+        var read: [PortPath: [IPAddress]] = [:]
+        func leases(at port: PortPath) -> [IPAddress] {
+            if read[port] == nil { read[port] = agent.leases(at: port) }
+            return read[port] ?? []
+        }
+        var topology = stored.withOutside(on: agent.host).resolved(on: agent.host, leases: leases)
+        if format >= TunnelKeys.trackingFormat {
+            agent.allowTracking()
+            topology = topology.withEntryAddresses(on: agent.host, leases: leases)
+        }
+        inputs.withLock { [read] in $0 = (read, format) }
+        return topology
     }
 
     /// Waits until a revision is in force. Returns false after a timeout.

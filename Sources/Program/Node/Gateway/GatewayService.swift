@@ -270,8 +270,9 @@ final class GatewayService: NodeService {
         omissions.unbound = agent.unboundPorts
         // Other hosts may still forward without their nodes, and nobody else would announce their machines.
         omissions.apart = peers.view.apart.intersection(routers.flatMap { topology.uplinks(of: $0).keys })
+        let current = agent.withCurrentMembers(topology)
         for router in topology.routers.values where !router.translation.virtual.isEmpty {
-            let addresses = topology.unservedAddresses(of: router) { [lost = omissions.apart] pool, member in
+            let addresses = current.unservedAddresses(of: router) { [lost = omissions.apart] pool, member in
                 agent.works(member, in: pool, behind: router.path, lost: lost)
             }
             if !addresses.isEmpty { omissions.unserved[router.path] = addresses }

@@ -55,8 +55,11 @@ final class HealthCheckService: NodeService {
 
     var controllers: [Controller] {
         [
-            Controller("health-checks", on: [.topologyChanged, .peerViewChanged, Self.retryDue], thread: worker) {
-                [self] _ in update(replica.state.topology)
+            Controller(
+                "health-checks", on: [.topologyChanged, .membersChanged, .peerViewChanged, Self.retryDue],
+                thread: worker
+            ) {
+                [self] _ in update(agent.withCurrentMembers(replica.state.topology))
             }.with(cooldown: .proportional),
             Controller("health-failover") { [self] pass in
                 pass.period = hasPools ? .milliseconds(200) : .seconds(1)

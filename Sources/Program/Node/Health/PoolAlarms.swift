@@ -15,7 +15,7 @@ extension Agent {
         var alarms: [Alarm] = []
         for router in topology.routers.values where router.isEnabled && !router.translation.virtual.isEmpty {
             for virtual in topology.unserved(of: router, works: { works($1, in: $0, behind: router.path, lost: dead) })
-            {
+            where !Transit.isEntry(virtual.address) {
                 let pool = DevicePath(tenant: router.path.tenant, name: virtual.pool)
                 let (cause, remedy) = explain(topology.pools[pool], virtual.address.family, router.path, dead: dead)
                 alarms.append(

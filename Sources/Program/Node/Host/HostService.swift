@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Controllers
-import Fabric
-import FlowState
-import FlowTables
 import Founding
 import Glibc
 import HostSide
@@ -29,7 +26,7 @@ final class HostService: NodeService {
     private let switchesFile: String
     private struct Progress {
         var reconciler: HostReconciler?
-        var desired: (revision: UInt64, value: DesiredHostState)?
+        var desired: (revision: UInt64, format: UInt8, value: DesiredHostState)?
         var verifier = HostVerifier()
         var servers = HostServers()
         var shares = TrackingShares()
@@ -153,6 +150,14 @@ final class HostService: NodeService {
         return (step.text + "; BUT THE HOST MAY DROP IT: see selvage status", false)
     }
 
+    func follow(inbound request: ConnectionTuple) -> InboundStep {
+        let step = latest.withLock { $0?.plan }?.follow(inbound: request) ?? .otherAddress
+        guard case .published(let interface, let sent, let text) = step, conflicts.withLock({ !$0.isEmpty }) else {
+            return step
+        }
+        return .published(interface: interface, sent, text: text + "; BUT THE HOST MAY DROP IT: see selvage status")
+    }
+
     // MARK: - Rounds
 
     @available(*, noasync)
@@ -186,7 +191,7 @@ final class HostService: NodeService {
 
     @available(*, noasync)
     private func round() throws {
-        let topology = replica.state.topology
+        let (topology, format) = replica.withState { ($0.topology, $0.format) }
         try progress.withLock { progress in
             var reconciler =
                 progress.reconciler
@@ -194,9 +199,13 @@ final class HostService: NodeService {
                     prefixes: DesiredHostState.prefixes, file: switchesFile,
                     tool: HostTool { [unowned self] in noteHang(of: $0) })
             defer { progress.reconciler = reconciler }
-            let known = progress.desired?.revision == topology.revision ? progress.desired?.value : nil
-            let desired = known ?? DesiredHostState(topology, host: agent.host)
-            progress.desired = (topology.revision, desired)
+            let known = progress.desired.flatMap {
+                ($0.revision, $0.format) == (topology.revision, format) ? $0.value : nil
+            }
+            let desired =
+                known
+                ?? DesiredHostState(topology, host: agent.host, hasEntryAddresses: format >= TunnelKeys.trackingFormat)
+            progress.desired = (topology.revision, format, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             let last = latest.withLock { $0?.plan }
@@ -229,9 +238,7 @@ final class HostService: NodeService {
             } ?? []
         environment.listeners.formUnion(ownPorts)
         for path in desired.workloads {
-            environment.leases[path] = Transit.families.compactMap {
-                agent.state.leasedAddress(at: .port(path), family: $0)
-            }
+            environment.leases[path] = agent.leases(at: path)
         }
         if hasEgress {
             environment.crowdedZones =

@@ -91,7 +91,7 @@ final class MACLearningService: NodeService {
         guard var port = topology.ports[path], port.learnsMAC, port.awaitsMAC || port.learnedAt != nil,
             case .exterior(name, let interface) = port.attachment, let mark = InterfaceMark(interface)
         else { return nil }
-        if mark.matches(port.learnedAt), port.mac == mac || !port.security.isEmpty { return nil }
+        if mark.matches(port.learnedAt), port.mac == mac || !topology.security(of: port).isEmpty { return nil }
         (port.mac, port.learnedAt) = (mac, mark.value)
         return port
     }

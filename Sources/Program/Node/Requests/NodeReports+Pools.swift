@@ -13,12 +13,13 @@ import Wire
 /// Health and connection counts of pool members.
 extension NodeReports {
     func members(of name: String) -> [MemberAnswer] {
-        let topology = replica.state.topology
+        let topology = agent.withCurrentMembers(replica.state.topology)
         guard let path = DevicePath(name), let pool = topology.pools[path] else { return [] }
         let routers = topology.routers.values.filter { $0.balances(path) }.sorted { $0.path < $1.path }
         return pool.members.map { member in
             MemberAnswer(
-                member: member.value(.api), views: routers.map { view(of: member, of: pool, from: $0) })
+                member: member.value(.api), workload: member.selected?.description,
+                views: routers.map { view(of: member, of: pool, from: $0) })
         }
     }
 
@@ -61,7 +62,7 @@ extension NodeReports {
 
     /// Adds the health of checked members to the metrics.
     func healthMetrics(_ text: inout MetricsText) {
-        let topology = replica.state.topology
+        let topology = agent.withCurrentMembers(replica.state.topology)
         let dead = agent.reach().dead
         var samples: [MetricsText.Sample] = []
         for router in topology.routers.values.sorted(by: { $0.path < $1.path }) {

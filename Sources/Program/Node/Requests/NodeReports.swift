@@ -33,6 +33,8 @@ struct NodeReports: ReportSource {
     var machineProblems: [PortPath: String] { machines.problems }
     var tunnelKeys: [InnerAddresses: KeyExchange.Status] { keys.statuses }
     func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }
+    func followInbound(_ request: ConnectionTuple) -> InboundStep { host.follow(inbound: request) }
+
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
         host.follow(key, from: router)
     }

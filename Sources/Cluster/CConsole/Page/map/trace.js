@@ -45,7 +45,7 @@ function arrival({ ports, steps }) {
         h("strong", {}, leaves ? "Leaves by " : "Arrives at ", objectLink("port", last)),
         doubts.map((doubt) => h("p", {}, doubt)),
         translations,
-        small(
+        steps[0][0] !== "host" && small(
             "This is a new connection's first packet, by today's rules. The sender's ",
             h("a", { href: varied({ kind: "port", name: ports[0], tab: "Reach" }) }, "reach"),
             " counts the answer too.",
@@ -94,8 +94,8 @@ export function tracePanel() {
         h("h2.title", {}, "Does a packet get through?"),
         form(
             (values) => go(address("map", values)),
-            portField("From", { name: "from", value: from, placeholder: "machine or uplink" }),
-            portField("To", { name: "to", value: to, placeholder: "machine or address" }),
+            portField("From", { name: "from", value: from, placeholder: "machine, uplink or outside" }),
+            portField("To", { name: "to", value: to, placeholder: "machine, host or address" }),
             field("Service", {
                 name: "service",
                 value: service,

@@ -37,14 +37,16 @@ function end(port, ip) {
 }
 
 /** @param {Packets} packets */
-function traceLink({ from, source, destination, protocol = "", port, verdict }) {
+function traceLink({ host, from, source, destination, protocol = "", port, verdict }) {
     const service = protocol.startsWith("icmp")
         ? "ping"
         : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
-    if (isOutside(from) || !destination || !service) return undefined;
+    // A connection to a published port is listed without a destination.
+    const to = isOutside(from) ? !destination && host : destination;
+    if (!from || !to || !service) return undefined;
     return h(
         "a",
-        { href: address("map", { from, to: destination, service, source }) },
+        { href: address("map", { from, to, service, source }) },
         verdict === "dropped" ? "Why?" : "Trace",
     );
 }

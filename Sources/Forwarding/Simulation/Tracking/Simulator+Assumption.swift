@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// What filters and routers get in place of rows while an ``Assumption`` is in force.
+extension Simulator {
+    mutating func readAssumption() {
+        if assumed?.maskAtFirstRead == nil, assumed?.obstacle == nil { assumed?.maskAtFirstRead = verdict.mask }
+    }
+
+    /// Gives up the assumption. Returns false, so that the packet ends here.
+    mutating func obstruct(_ obstacle: TrackingObstacle) -> Bool {
+        if assumed?.obstacle == nil { assumed?.obstacle = obstacle }
+        return false
+    }
+
+    /// Whether the packet is UDP without an entry. It may belong to a connection that only rows know.
+    var isUnknownDatagram: Bool {
+        mutating get { assumed?.role == .opening && key.ipProtocol == IPProtocol.udp }
+    }
+
+    @inline(never)
+    mutating func assumedClass(_ role: Tracking.Role, _ place: FilterContext) -> ConnectionClass {
+        readAssumption()
+        let tuple = key.tuple
+        if !verdict.connections.contains(where: { $0.zone == place.device && $0.tuple == tuple }) {
+            verdict.connections.append(
+                ConnectionUse(zone: place.device, tuple: tuple, isNew: true, isReturn: role == .reply))
+            if role != .reply { demandVouching(tuple, place) }
+        }
+        return role == .opening ? .new : role == .request ? .established : .establishedReturn
+    }
+
+    /// A request finds no translation, so the router's rules apply as for a new connection. A reply finds one that changes nothing.
+    @inline(never)
+    mutating func assumeTranslation(_ place: FilterContext) {
+        readAssumption()
+        let tuple = key.tuple
+        translating.tuple = tuple
+        guard assumed?.role == .reply else { return }
+        if assumed?.copiesBeforeNAT == nil { assumed?.copiesBeforeNAT = verdict.copies.count }
+        let original =
+            assumed?.translations.map { $0.first { $0.zone == place.device && $0.reply == tuple }?.original }
+            ?? tuple.reversed
+        translating.match = original.map { TranslationMatch(original: $0, reply: tuple, side: .reply) }
+    }
+
+    /// Call this for a packet whose sender may be the server of translated connections. Returns false if only rows can tell.
+    ///
+    /// - Parameter atAnyPort: whether such connections may go to any port, as with a floating IP. A datagram from an ephemeral port
+    ///   to a lower one then counts as a request.
+    mutating func rulesOutReply(atAnyPort: Bool = false) -> Bool {
+        guard assumed != nil else { return true }
+        readAssumption()
+        guard isUnknownDatagram else { return true }
+        let ephemeral = PortRange(Self.firstFreePort, .max)
+        return atAnyPort && readPort(key.sourcePort, isSource: true, in: ephemeral)
+            && !readPort(key.destinationPort, isSource: false, in: ephemeral)
+            || obstruct(.mayBeReply)
+    }
+
+    /// The source port of a new connection that keeps its address. A datapath resolves collisions by itself.
+    mutating func freeSourcePort(for tuple: ConnectionTuple, of original: ConnectionTuple, _ place: FilterContext)
+        -> UInt16?
+    {
+        assumed == nil
+            ? state.sourcePort(keeping: tuple, of: original, zone: place.device)
+            : assumed?.sourcePort ?? tuple.sourcePort
+    }
+}

@@ -1,0 +1,12 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// What an analysis knows or assumes beyond the stored objects.
+package struct AnalysisAssumptions: Sendable, Equatable {
+    /// Addresses that were added to ports because DHCP leases them. Rules for sent packets don't count them as group members.
+    package var leased: [PortPath: Set<IPAddress>] = [:]
+    /// For ports that have no lease yet: the ranges that their addresses were picked from.
+    package var awaited: [PortPath: [DHCPRange]] = [:]
+    /// Whether hosts replace the addresses of published ports' clients, as they do before ``TunnelKeys/trackingFormat``.
+    package var hidesClients = false
+}
