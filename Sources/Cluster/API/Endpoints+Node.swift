@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Answers
 import Diagnosis
 import Endpoints
@@ -8,6 +9,7 @@ import HTTP
 import Log
 import NIOCore
 import Store
+import Synchronization
 import Topology
 import Wire
 
@@ -139,7 +141,8 @@ struct NodeEndpoints {
         endpoint.answers[0].schema = TraceAnswer.schema
         endpoint.handle = { [node] call in
             let topology = node.replica.state.topology
-            let isOutside = topology.routers(outside: try call.required("port"), of: call.caller.tenant) != nil
+            let routers = topology.routers(outside: try call.required("port"), of: call.caller.tenant)
+            let isOutside = routers != nil && (call.caller.tenant == nil || routers != [])
             let sender = isOutside ? nil : try call.port(in: topology)
             let packet = try TraceNames(topology: topology, agent: node.reports.agent, tenant: call.caller.tenant)
                 .resolve(try call.required("packet"), from: sender)
@@ -165,10 +168,13 @@ struct NodeEndpoints {
                 guard host == nil, let address = try? PacketDescription(parsing: packet).destination else {
                     return try await ask(Tracer.outside, packet, host: host)
                 }
-                if let owner = topology.hosts.values.first(where: { $0.tunnelAddresses.values.contains(address) }) {
+                let known = node.reports.agent.hostAddresses.withLock { $0 }
+                if let owner = topology.hosts.values.first(where: {
+                    $0.tunnelAddresses.values.contains(address) || known[$0.name]?.contains(address) == true
+                }) {
                     return try await ask(Tracer.outside, packet, host: owner.name)
                 }
-                for name in topology.hosts.keys.sorted() {
+                for name in topology.hosts.keys.sorted() where call.caller.tenant == nil {
                     if let answer = try? await ask(Tracer.outside, packet, host: name) { return answer }
                 }
                 throw APIError.invalid(
@@ -179,6 +185,12 @@ struct NodeEndpoints {
                 if let sender { try await ask("\(sender.path)", packet, host: host) } else {
                     try await askOwnerOfDestination()
                 }
+            if sender == nil, answer.steps.isEmpty {
+                answer.verdict =
+                    TraceVerdict.dropped(
+                        reason: "the host doesn't publish this port for the tenant", notifiesSender: false
+                    ).description
+            }
             // Continue where the packet comes back from a service: at the host of that port.
             var left = answer.detours
             while !left.isEmpty, answer.next.count < NodeEndpoints.mostDetours {

@@ -4,6 +4,7 @@ import Endpoints
 import FlowState
 import FlowTables
 import Reachability
+import Synchronization
 import Topology
 import Wire
 
@@ -36,6 +37,7 @@ extension Agent {
     package func forAnalysis(_ stored: Topology) -> Topology {
         var topology = stored.withLeases(leases)
         topology.assumptions.hidesClients = !isTrackingAllowed
+        topology.assumptions.hostAddresses = hostAddresses.withLock { $0 }
         return topology
     }
 }

@@ -93,10 +93,15 @@ struct ActionBuilder {
     private mutating func track(_ step: TrackingStep) {
         actions.append(.track(step))
         guard case .commit(let commit) = step, case .destination(let address, let port) = commit.nat else { return }
-        if exchange(&current.key.ipDestination, with: address) != address {
-            current.written.includeDestination(prefix: address.family.width)
+        var translated = current
+        if exchange(&translated.key.ipDestination, with: address) != address {
+            translated.written.includeDestination(prefix: address.family.width)
         }
-        if exchange(&current.key.destinationPort, with: port) != port { current.written.include(.destinationPort) }
+        if exchange(&translated.key.destinationPort, with: port) != port {
+            translated.written.include(.destinationPort)
+        }
+        // The kernel skips NAT for an invalid packet, which must not arrive at a port that no rule has judged.
+        if original.trackingMatch == nil { rewrite(to: translated) } else { current = translated }
     }
 
     /// Adds the copy for a mirror. It is left out if its destination can't be reached.

@@ -83,6 +83,8 @@ package final class Agent: Sendable {
     /// `nil` if the datapath tracks no connections.
     let collector: ConnectionCollector?
     let mayTrack = Atomic(false)
+    /// The addresses of all hosts, as far as the node knows them. Only analysis reads them.
+    package let hostAddresses = Mutex<[String: Set<IPAddress>]>([:])
     package let captures = Captures()
     private let counted = CountedFlows()
     private let announcer: Announcer

@@ -31,6 +31,11 @@ extension PacketThread {
     func decide(
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
+        if packet.key.ipFragment == FragmentKind.later, attempt != .last,
+            stateQueryQueue.holdBehindFirst(packet, at: epoch.fabric.tag(port))
+        {
+            return false
+        }
         simulate(packet, at: port)
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
@@ -155,7 +160,7 @@ extension PacketThread {
             if simulator.ruleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
             simulator.maxRuleSteps = SimulationLimits.ruleSteps
         }
-        simulator.isSenderBusy = packet.key.recirculationID != 0 && isBusy(port)
+        simulator.isSenderBusy = packet.key.recirculationID != 0 && isBusy(port, packet.key)
         let bytes = UnsafeRawBufferPointer(packet.bytes)
         let simulated = SimulatedPacket(
             key: packet.key, layout: packet.layout, bytes: bytes.bytes, length: packet.length)

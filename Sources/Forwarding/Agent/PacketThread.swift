@@ -119,6 +119,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// `nil` if the datapath tracks no connections.
     let collector: ConnectionCollector?
     var busyPorts: [PortIndex: BusyWatch] = [:]
+    var busyServers = BusyWatch()
     /// Schedule of router advertisements to machines.
     var advertised = AdvertisementSchedule()
     /// Schedule of multicast membership queries to machines.

@@ -19,6 +19,8 @@ struct StateQueryQueue {
         var until: UInt64
         /// Number of times that it has waited. A translation that becomes known may lead to a filter that needs a connection.
         var times = 1
+        /// The source and destination, if the packet is a first fragment.
+        var fragmentEnds: [IPAddress] = []
     }
 
     private var held: [HeldPacket] = []
@@ -44,6 +46,17 @@ struct StateQueryQueue {
         ofPort[packet.port, default: 0] += 1
         for missed in packet.missed { ofTag[missed.tag, default: 0] += 1 }
         due = min(due, packet.until)
+    }
+
+    /// Holds a later fragment for as long as its first one waits. Returns false if none does.
+    mutating func holdBehindFirst(_ fragment: borrowing UpcallPacket, at port: Tag) -> Bool {
+        let ends = [fragment.key.ipSource, fragment.key.ipDestination]
+        guard hasRoom(for: port), var like = held.last(where: { $0.port == port && $0.fragmentEnds == ends }) else {
+            return false
+        }
+        (like.packet, like.fragmentEnds) = (fragment.owned(), [])
+        hold(like)
+        return true
     }
 
     private mutating func remove(where isTaken: (HeldPacket) -> Bool) -> [HeldPacket] {
@@ -159,7 +172,9 @@ extension PacketThread {
         let isLost = simulator.verdict.outputs.isEmpty && simulator.verdict.packets.isEmpty && !keys.isEmpty
         let longest = isLost ? AgentLimits.heldDroppedNanoseconds : AgentLimits.heldNanoseconds
         let held = StateQueryQueue.HeldPacket(
-            packet: packet.owned(), port: port, missed: missed, since: since, until: since &+ longest, times: times + 1)
+            packet: packet.owned(), port: port, missed: missed, since: since, until: since &+ longest, times: times + 1,
+            fragmentEnds: packet.key.ipFragment == FragmentKind.first
+                ? [packet.key.ipSource, packet.key.ipDestination] : [])
         if times == 0 { counters.held &+= 1 }
         stateQueryQueue.hold(held)
         if !isAsked, !keys.isEmpty {

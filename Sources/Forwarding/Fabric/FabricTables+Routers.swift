@@ -120,6 +120,8 @@ extension FabricTables {
             }
         }
         guard let port = own.first else { return }
+        // Entry addresses have routes to their hosts, for replies.
+        if own.contains(where: { ports[Int($0)].isOutside }) { local = local.filter { !Transit.isEntry($0.address) } }
         for prefix in local where !networks.contains(where: { $0.address == prefix.address }) {
             entries.append(
                 (

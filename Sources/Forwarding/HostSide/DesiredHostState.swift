@@ -9,6 +9,7 @@ package struct DesiredHostState: Sendable, Equatable {
     struct Attachment: Equatable {
         var bridge: DevicePath
         var settings: GuestSettings
+        var isInGroup: Bool
         var leg: HostLeg { HostLeg(bridge) }
     }
 
@@ -80,7 +81,9 @@ package struct DesiredHostState: Sendable, Equatable {
         for port in ports {
             if HostLeg(port) != nil {
                 attachments.append(
-                    Attachment(bridge: port.path.device, settings: GuestSettings(of: port, on: host, in: topology)))
+                    Attachment(
+                        bridge: port.path.device, settings: GuestSettings(of: port, on: host, in: topology),
+                        isInGroup: !port.security.isEmpty))
             } else if let nic = port.card {
                 let linked = topology.ports.linked(of: port.path.device).compactMap {
                     $0.peer.flatMap { topology.ports[$0] }
@@ -148,13 +151,22 @@ package struct DesiredHostState: Sendable, Equatable {
 
     private func published(to port: Port, _ topology: Topology) -> PublishedTarget? {
         var targets = port.addresses.map(\.address)
-        let attachment = attachments.first { $0.bridge == port.path.device }
+        let router = topology.outsideRouter(of: port.path.device)
+        let egress = egresses.first { $0.router == router?.path }
+        var attachment = attachments.first { $0.bridge == port.path.device }
+        // An attachment bypasses the router, and makes every client look like the host.
+        let filters = [router?.filters, topology.bridges[port.path.device]?.filters, port.filters]
+        if egress?.services.isEmpty == false,
+            attachment?.isInGroup == true || !topology.security(of: port).isEmpty
+                || filters.contains(where: { $0?.inbound != nil || $0?.outbound != nil })
+        {
+            attachment = nil
+        }
         if let own = attachment?.settings.addresses {
             // Tenants may change addresses, and the host routes others than these elsewhere.
             targets.removeAll { target in !own.contains { $0.network.contains(target) } }
         }
-        let router = topology.outsideRouter(of: port.path.device)?.path
-        guard let pair = attachment?.leg.boundInterface ?? egresses.first(where: { $0.router == router })?.bound else {
+        guard let pair = attachment?.leg.boundInterface ?? egress?.bound else {
             return nil
         }
         return PublishedTarget(

@@ -167,6 +167,15 @@ extension Search {
         var open: [[TerminalID?]: Services] = [:]
         for (way, passages) in ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family)
         where !way.isThroughHost {
+            // A workload with a lease could use another address, but doesn't.
+            let family = partition.addresses[way.source].samples[0].family
+            let undeclared = [way.isFromDeclared ? nil : byID[way.from], way.isToDeclared ? nil : byID[way.to]]
+                .compactMap(\.self)
+            if undeclared.contains(where: {
+                $0.isLeased && !$0.leadsOutside && $0.declared.map(\.family).contains(family)
+            }) {
+                continue
+            }
             open[
                 [claim.from.tenant == nil ? nil : way.from, claim.to.tenant == nil ? nil : way.to], default: Services()
             ].formUnion(passages.usual.services)

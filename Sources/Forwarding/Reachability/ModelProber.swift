@@ -104,7 +104,7 @@ final class ModelProber {
                 else { return nil }
                 return Terminal(
                     machine: port, index, class: number, in: domain,
-                    awaitsLease: region.whole.assumptions.awaited[port.path] != nil,
+                    isLeased: region.whole.assumptions.hasOnlyLeases(port),
                     inside: inside[port.path.device.tenant] ?? Addresses())
             }
             for terminal in own {

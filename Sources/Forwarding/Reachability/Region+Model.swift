@@ -58,6 +58,9 @@ extension Region {
         plain.groups = port.groups
         plain.security = port.security
         plain.allowed = port.allowed
+        if whole.assumptions.hasOnlyLeases(port), port.allowed.isEmpty, !port.security.isEmpty {
+            plain.allowed = .init(Transit.families.map { AllowedAddress(.all($0)) })
+        }
         plain.filters = port.filters
         plain.granted = port.granted
         plain.published = port.published

@@ -47,7 +47,10 @@ extension Region {
                     return PublishedEntry(
                         router: router.path, service: service,
                         servers: workload?.serverAddresses { _ in [] } ?? pool?.members.map(\.address) ?? [],
-                        hostAddresses: address.map { [$0] } ?? hosts.flatMap(\.tunnelAddresses.values))
+                        hostAddresses: address.map { [$0] }
+                            ?? hosts.flatMap {
+                                whole.assumptions.hostAddresses[$0.name, default: []].union($0.tunnelAddresses.values)
+                            })
                 }
         }
     }
@@ -88,7 +91,7 @@ extension Search {
         _ family: AddressFamily?
     ) -> [Way: [OpenServices]] {
         var found: [Way: [OpenServices]] = [:]
-        for edge in terminals where edge.port.path.isOutside {
+        for edge in terminals where edge.port.path.isOutside && !clients.isEmpty && !isForeign(edge.id) {
             for (entry, open) in published(by: edge.port.path.device, to: to)
             where family ?? entry.family == entry.family {
                 guard let destination = partition.addressClass(of: entry), destinations.contains(destination) else {
@@ -103,7 +106,7 @@ extension Search {
                         FirstPacket(source: source, destination: entry, service: 0), open.intersection(services),
                         from: edge
                     ) { arrival, passage in
-                        if byID[arrival.at].map({ includes(to, $0) }) == true { inbound.append((arrival, passage())) }
+                        if ends(arrival, entry, in: to) { inbound.append((arrival, passage())) }
                     }
                 }
                 for client in inbound.isEmpty ? [] : clients {
@@ -149,6 +152,23 @@ extension Search {
         return Dictionary(grouping: known, by: partition.addressClass).values.compactMap { $0.min() }.sorted()
     }
 
+    /// Without a cluster, any address outside the tenant may be a host's.
+    func noteUnknownHosts(from clients: [Terminal], to party: Party, _ servers: [Terminal]) {
+        guard region.whole.hosts.isEmpty, case .network(let network) = party,
+            redirected.isDisjoint(Addresses(networks: [network])),
+            !servers.isEmpty, servers.allSatisfy({ $0.port.kind == .router })
+        else { return }
+        for entry in region.published
+        where entry.hostAddresses.isEmpty
+            && clients.contains(where: { $0.port.path.isOutside && $0.port.path.device == entry.router })
+        {
+            prober.gaps.insert(
+                Gap(
+                    tenant: entry.router.tenant,
+                    text: "only a cluster knows whether \(network) has a host that publishes ports"))
+        }
+    }
+
     /// Notes what the model lacks of the ways from hosts and pools to some servers.
     func notePublishedGaps(of servers: [Terminal], hasStrangers: Bool) {
         let whole = region.whole
@@ -164,7 +184,10 @@ extension Search {
             if hasStrangers, whole.assumptions.hidesClients, !named.sources.isEmpty,
                 server.declared.contains(where: published.contains)
             {
-                add("until selvage cluster upgrade, rules don't see the clients of published ports")
+                let text = "until selvage cluster upgrade, rules don't see the clients of published ports"
+                for mayHideWays in [true, false] {
+                    prober.gaps.insert(Gap(tenant: server.tenant, text: text, mayHideWays: mayHideWays))
+                }
             }
             let range = Addresses(
                 whole.assumptions.awaited[path, default: []].map { $0.first.number..<$0.last.number + 1 })
@@ -173,7 +196,7 @@ extension Search {
             }
         }
         for router in region.routers {
-            for name in Set(router.translation.virtual.map(\.pool)) {
+            for name in Set(router.translation.virtual.map(\.pool) + router.publications.compactMap(\.pool)) {
                 guard let pool = whole.pools[DevicePath(tenant: router.path.tenant, name: name)],
                     pool.locality == .require,
                     servers.contains(where: { server in pool.members.contains { server.declared.contains($0.address) } }

@@ -37,7 +37,7 @@ struct Search {
     let terminals: [Terminal]
     let byID: [TerminalID: Terminal]
     let redirections: [(tenant: String, from: Addresses, to: [IPAddress])]
-    private let redirected: Addresses
+    let redirected: Addresses
     /// Then a translation of some services may change their route.
     private let routesBySource: Bool
     private let budget: Budget
@@ -104,8 +104,12 @@ struct Search {
         noteGaps(of: clients + servers + trunks, hasStrangers: from.tenant == nil)
         var found: [Way: [OpenServices]] = [:]
         notePublishedGaps(of: servers, hasStrangers: from.tenant == nil)
-        if from.tenant != nil, to.tenant != nil {
-            found = waysThroughHosts(from: clients, in: from, to: to, destinations: all, Services(services), family)
+        noteUnknownHosts(from: clients, to: to, servers)
+        // For all clients together, the way from outside says the same.
+        if from != .anything, from != .outside, to != .outside {
+            found = waysThroughHosts(
+                from: clients.filter { $0.port.kind == .bridge && !isForeign($0.id) }, in: from, to: to,
+                destinations: all, Services(services), family)
         }
         var pairs = 0
         for client in clients where !budget.isSpent {
@@ -182,7 +186,7 @@ struct Search {
         rules.compactMap(prober.fabric.name).filter { !$0.isBuiltIn }
     }
 
-    private func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {
+    func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {
         let server = byID[arrival.at]
         switch party {
         case .anything: return true
@@ -200,8 +204,12 @@ struct Search {
 
     func sources(of client: Terminal, in party: Party) -> [(class: Int, address: IPAddress)] {
         let isOwnMachine = party == .outside && !isForeign(client.id) && !client.port.leadsOutside
-        let others = partition.addressClasses(in: isOwnMachine ? client.beyond : client.spare.union(client.beyond)).map
-        { partition.addresses[$0].samples[0] }
+        var addresses = isOwnMachine ? client.beyond : client.spare.union(client.beyond)
+        if client.port.path.isOutside, party == .outside {
+            // Published ports also serve clients with an address of the tenant's networks.
+            addresses = Addresses.routed.subtracting(Addresses(networks: Transit.families.map(Transit.network)))
+        }
+        let others = partition.addressClasses(in: addresses).map { partition.addresses[$0].samples[0] }
         budget.take(others.count / 16)
         return ((isOwnMachine ? [] : client.declared) + others.filter { prober.neighbor($0, of: client.index) == nil })
             .compactMap { address in
@@ -231,7 +239,7 @@ struct Search {
                 prober.gaps.insert(
                     Gap(tenant: end.tenant, text: "tagged frames of trunks at \(path.device) weren't tried"))
             }
-            if region.whole.bridges[path.device]?.advertised.isEmpty == false, !end.declared.isEmpty,
+            if region.whole.bridges[path.device]?.advertised.isEmpty == false, !end.declared.isEmpty, !end.isLeased,
                 !end.declared.contains(where: { $0.family == .ipv6 })
             {
                 prober.gaps.insert(

@@ -28,6 +28,8 @@ struct Terminal {
     /// The addresses that it sends to without a router.
     var onLink = Addresses()
     var gateways: [Port] = []
+    /// Whether DHCP leased all of ``declared``.
+    var isLeased = false
 
     var tenant: String { port.path.device.tenant }
     var leadsOutside: Bool { port.leadsOutside || !beyond.isEmpty }
@@ -93,14 +95,14 @@ extension Terminal {
     }
 
     init(
-        machine port: Port, _ index: PortIndex, class number: Int, in domain: BroadcastDomain, awaitsLease: Bool,
+        machine port: Port, _ index: PortIndex, class number: Int, in domain: BroadcastDomain, isLeased: Bool,
         inside: Addresses
     ) {
-        self.init(id: .machines(number), port: port, index: index, gateways: domain.gateways)
-        let networks = declared.isEmpty ? Array(domain.networks) : port.addresses.map(\.network)
+        self.init(id: .machines(number), port: port, index: index, gateways: domain.gateways, isLeased: isLeased)
+        let networks = declared.isEmpty || isLeased ? Array(domain.networks) : port.addresses.map(\.network)
         onLink = networks.isEmpty ? .routed : Addresses(networks: networks)
         spare = Addresses(networks: port.allowed.map(\.prefix))
-        if declared.isEmpty || awaitsLease { spare.formUnion(onLink) }
+        if declared.isEmpty || isLeased { spare.formUnion(onLink) }
         spare.subtract(Addresses(addresses: networks.flatMap(\.unusable)))
         for route in domain.routes where route.gateway.map(declared.contains) ?? !spare.isEmpty {
             let all = Addresses(networks: [route.destination])

@@ -56,16 +56,20 @@ extension Topology {
         return topology.resolved(on: nil) { _ in [] }
     }
 
-    /// The topology with one more workload on each of a tenant's bridges, and one for each of some security groups.
+    /// The topology with more workloads on each of a tenant's bridges: at the lowest and the highest free address, and one for
+    /// each of some security groups.
     func withFutureWorkloads(of tenant: String, groups: Set<String>) -> Topology {
         var topology = self
         for bridge in bridges.values where bridge.path.tenant == tenant {
             let gateways = ports.linked(of: bridge.path).compactMap { $0.peer.flatMap { ports[$0] } }
             let networks = Set(bridge.subnets + gateways.flatMap(\.addresses).map(\.network)).sorted()
             var taken = takenAddresses(on: bridge.path)
-            for group in [nil] + groups.sorted() {
+            for (number, group) in ([nil, nil] + groups.sorted()).enumerated() {
                 var port = Port(
-                    path: PortPath(device: bridge.path, name: Self.futurePort + (group.map { " in \($0)" } ?? "")),
+                    path: PortPath(
+                        device: bridge.path,
+                        name: number == 1 ? "(other new workload)" : Self.futurePort + (group.map { " in \($0)" } ?? "")
+                    ),
                     kind: .bridge)
                 port.security = group.map { [$0] } ?? []
                 port.addresses = networks.compactMap { network in
@@ -73,9 +77,10 @@ extension Topology {
                     let assigned = bridge.assignable.filter { network.contains($0.first) }
                     let whole = DHCPRange(
                         network.address.advanced(by: 1), network.address.advanced(by: max(0, size - 2)))
-                    return (assigned.isEmpty ? [whole] : assigned).sample(for: "", taking: &taken).map {
-                        InterfaceAddress($0, length: network.length)
-                    }
+                    return (assigned.isEmpty ? [whole] : assigned).sample(for: "", fromEnd: number == 1, taking: &taken)
+                        .map {
+                            InterfaceAddress($0, length: network.length)
+                        }
                 }
                 if !port.addresses.isEmpty { topology.ports[port.path] = port }
             }
@@ -96,10 +101,12 @@ extension Port {
 
 extension [DHCPRange] {
     /// A free address. It follows from the name, so that it is the same before and after a change.
-    fileprivate func sample(for name: String, taking taken: inout Set<IPAddress>) -> IPAddress? {
+    fileprivate func sample(for name: String, fromEnd: Bool = false, taking taken: inout Set<IPAddress>) -> IPAddress? {
         for range in self where range.count > 0 {
             let start = name.isEmpty ? 0 : Int(stableHash(name) % UInt64(range.count))
-            let all = (0..<range.count).lazy.map { range.first.advanced(by: (start + $0) % range.count) }
+            let all = (0..<range.count).lazy.map {
+                range.first.advanced(by: fromEnd ? range.count - 1 - $0 : (start + $0) % range.count)
+            }
             for address in all where taken.insert(address).inserted { return address }
         }
         return nil

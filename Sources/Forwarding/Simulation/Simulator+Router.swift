@@ -247,6 +247,10 @@ extension Simulator {
         guard isCheck(from: port) || passes(router.outbound, place, at: index, packet) else { return }
         if router.translation >= 0 {
             guard translateSource(place, toward: next, packet) else { return }
+            // Behind a tenant's own SNAT, rules see its result, as for any other client.
+            if let client = published, !client.isReply, key.ipSource != client.address, !Transit.isEntry(key.ipSource) {
+                published = nil
+            }
         }
         if isDirect { verdict.mask.includeDestination(prefix: destination.family.width) }
         guard let mac = resolve(next, behind: route.port) else {

@@ -227,6 +227,9 @@ package struct Simulator: ~Copyable {
         verdict.drop = reason
     }
 
+    /// Lets the last verdict apply to its own packet only.
+    package mutating func forbidFlow() { verdict.isCacheable = false }
+
     mutating func begin(_ packet: borrowing SimulatedPacket) {
         verdict.reset(to: packet.key)
         original = packet.key

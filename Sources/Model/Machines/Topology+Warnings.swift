@@ -26,11 +26,23 @@ extension Topology {
             where router.routes.isEmpty && !linked.contains(machine.device) {
                 found.append("\(router.path): publishes \(machine), but has no link to that bridge")
             }
+            for rule in router.translation.rules
+            where rule.condition.sources?.value.contains(where: Transit.contains) == true {
+                found.append(
+                    "\(router.path): a NAT rule names the transit network, but clients of published ports keep their addresses"
+                )
+            }
             for host in Set(router.publications.flatMap(\.hosts)) where !hosts.isEmpty && hosts[host] == nil {
                 found.append("\(router.path): publishes on \(host), which is no host")
             }
         }
         found += tenants.flatMap(transitRules)
+        for pool in tenants.flatMap({ pools.values(of: $0) }) {
+            for name in pool.members.compactMap(\.workload)
+            where PortPath("\(pool.path.tenant)/\(name)").flatMap({ ports[$0] }) == nil {
+                found.append("\(pool.path): member \(name) is no port yet")
+            }
+        }
         return found.sorted().prefix(10).map { "warning: \($0)" }
     }
 

@@ -133,7 +133,14 @@ struct MemberCommand: ReportingCommand {
         let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
         var resource: Value = try await client.value("GET", path)
         var members = resource["members"]?.items ?? []
-        let place = members.firstIndex { Self.name($0) == Self.name(new) }
+        var place = members.firstIndex { Self.name($0) == Self.name(new) }
+        if place == nil, !add, let own = try await entry(overriding: Self.name(new), in: pool) {
+            place = members.firstIndex { Self.name($0) == Self.name(own) }
+            if place == nil, remove {
+                throw Complaint("\(member) is in \(pool) by a group or an alias: remove that, or pass --state down")
+            }
+            if place == nil { (place, members) = (members.count, members + [own]) }
+        }
         if add {
             if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
             (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
@@ -169,6 +176,19 @@ struct MemberCommand: ReportingCommand {
         try waiting.report(answer.wait)
     }
 
+    /// An entry for the port of a member that a selector has found. An entry for its address would outlive the workload.
+    private func entry(overriding name: String, in pool: String) async throws -> Value? {
+        for found in try await members(of: pool) {
+            guard let port = found.workload.flatMap({ PortPath($0) }) else { continue }
+            var entry = try parse(
+                "\(port.device.name)/\(port.name)" + (found.member["port"]?.text.map { ":\($0)" } ?? "")
+            ).value(.api)
+            (entry["weight"], entry["state"]) = (found.member["weight"], found.member["state"])
+            if [found.member, entry].map(Self.name).contains(name) { return entry }
+        }
+        return nil
+    }
+
     private static func name(_ member: Value) -> String {
         let group = member["group"]?.text.map { "group \($0)" }
         let address = ["address", "workload", "alias"].compactMap { member[$0]?.text }.first ?? group ?? ""
@@ -186,7 +206,9 @@ struct MemberCommand: ReportingCommand {
             name.hasPrefix("[") && name.hasSuffix("]") ? String(name.dropFirst().dropLast()) : name)
         {
             member.address = address
-        } else if name.contains(":") || !name.contains(where: \.isLetter) {
+        } else if name.contains(":") || !name.contains(where: \.isLetter)
+            || name.split(separator: ".").count(where: { UInt8($0) != nil }) > 1
+        {
             throw Complaint(
                 "\(text): write 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080", ExitStatus.usage)
         } else if name.hasPrefix("group ") {

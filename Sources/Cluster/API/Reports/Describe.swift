@@ -23,7 +23,8 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
                     sourceMask != 0 ? "src=\(source)" : nil, destinationMask != 0 ? "dst=\(destination)" : nil,
                 ]
                 .compactMap(\.self).joined(separator: ", ") + ")"
-        case .setIPv4(let value, let mask), .setIPv6(let value, let mask): describe(value, mask)
+        case .setIPv4(let value, let mask): describe(value, mask, .ipv4)
+        case .setIPv6(let value, let mask): describe(value, mask, .ipv6)
         case .setPorts(_, let source, let sourceMask, let destination, let destinationMask):
             "ports("
                 + [sourceMask != 0 ? "src=\(source)" : nil, destinationMask != 0 ? "dst=\(destination)" : nil]
@@ -47,10 +48,14 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
     .joined(separator: ", ")
 }
 
-private func describe(_ value: IPFields, _ mask: IPFields) -> String {
+private func describe(_ value: IPFields, _ mask: IPFields, _ family: AddressFamily) -> String {
     var parts: [String] = []
     if mask.ttl != 0 { parts.append("ttl=\(value.ttl)") }
     if mask.tos != 0 { parts.append("tos=\(value.tos)") }
+    for (name, address, bits) in [("src", value.source, mask.source), ("dst", value.destination, mask.destination)]
+    where bits != (0, 0) {
+        parts.append("\(name)=\(IPAddress(high: address.0, low: address.1, family: family))")
+    }
     return "ip(" + parts.joined(separator: ", ") + ")"
 }
 

@@ -102,8 +102,12 @@ type Change = {
 };
 
 type Rule = { id: string; match?: Record<string, string[]>; action?: string };
-type Member = { address: string; port?: number; state: string; weight: number };
-type MemberStatus = { member: Member; views: { health: string; reason?: string; connections: number }[] };
+type Member = { workload?: string; address: string; port?: number; state: string; weight: number };
+type MemberStatus = {
+    member: Member;
+    workload?: string;
+    views: { health: string; reason?: string; connections: number }[];
+};
 /** An object of any kind. */
 type Stored = {
     name: string;
@@ -137,6 +141,7 @@ type Answers = {
     vips: Table<Virtual>;
     routes: Table<RouteRow>;
     traffic: Series;
+    bridges: { items: Stored[] };
     tenants: { items: { name: string }[] };
     map: { devices: Device[]; count: number };
     search: Table<SearchRow>;

@@ -29,11 +29,16 @@ extension ConnectionCollector {
 
     func requestLoad(of port: Tag) { view.withLock { _ = $0.unloaded.insert(port) } }
 
-    func hasLoaded(_ port: Tag) -> Bool { view.withLock { !$0.unloaded.contains(port) } }
+    func hasLoaded(_ port: Tag) -> Bool { view.withLock { $0.isCaughtUp && !$0.unloaded.contains(port) } }
 
     /// Loads the translated connections of new ports before their next packets. Otherwise a datagram would look new and get another
     /// server, and a new connection could take the ports of an idle one.
     func loadPorts(now: UInt64) {
+        if view.withLock({ $0.isCaughtUp ? nil : $0.replication })?.isCaughtUp != false {
+            view.withLock {
+                if !$0.isIdle, !exchange(&$0.isCaughtUp, with: true) { $0.unloaded = $0.scope.openingPorts }
+            }
+        }
         if view.withLock({ $0.unloaded.isEmpty }) { return }
         withBatch(now) { batch in
             let (fabric, ports) = (batch.view.fabric, batch.view.unloaded)

@@ -30,12 +30,15 @@ package final class ConnectionCollector: Sendable {
         /// Ports whose rows have yet to be loaded.
         var unloaded: Set<Tag> = []
         var needsReview = false
+        /// Whether the rows of the other hosts had arrived at the last load.
+        var isCaughtUp = false
 
         var isIdle: Bool { scope.ports.isEmpty && departed.isEmpty }
         func port(_ zone: UInt16) -> PortIndex? { (scope.ports[zone] ?? departed[zone]).flatMap(fabric.port) }
     }
 
     private struct Progress {
+        var lastStep: UInt64 = 0
         var nextSweep: UInt64 = 0
         var nextReview: UInt64 = 0
         /// Open connections without rows that the last sweep found. They get rows if they outlive the next step.
@@ -73,6 +76,18 @@ package final class ConnectionCollector: Sendable {
 
     /// Call this before flows track by the scope.
     package func follow(_ fabric: Fabric, _ scope: TrackingScope, _ replication: FlowReplication?) {
+        let owners = view.withLock { $0.departed.merging($0.scope.ports) { $1 } }
+        var uncontested = scope
+        uncontested.ports = scope.ports.filter { owners[$0] ?? $1 == $1 }
+        if uncontested.ports.count < scope.ports.count {
+            // A port must not inherit the entries of its zone's last owner.
+            setView(fabric, uncontested, replication)
+            progress.withLock { sweep(.all, &$0, $0.lastStep) }
+        }
+        setView(fabric, scope, replication)
+    }
+
+    private func setView(_ fabric: Fabric, _ scope: TrackingScope, _ replication: FlowReplication?) {
         view.withLock { view in
             view.departed = view.departed.merging(view.scope.ports) { $1 }.filter { scope.ports[$0.key] == nil }
             view.unloaded.formUnion(scope.openingPorts.subtracting(view.scope.openingPorts))
@@ -85,6 +100,7 @@ package final class ConnectionCollector: Sendable {
 
     package func step(now: UInt64) {
         progress.withLock { progress in
+            progress.lastStep = now
             loadPorts(now: now)
             adoptYoung(&progress, now)
             guard now >= progress.nextSweep else { return }
@@ -186,11 +202,36 @@ package final class ConnectionCollector: Sendable {
         }
         guard scope == .all else { return }
         progress.nextReview = now &+ Self.reviewInterval
-        adopted.withLock { $0 = $0.filter { $1.at >= now } }
+        closeVanished(now)
         view.withLock { view in
             let gone = departed.filter { view.departed.removeValue(forKey: $0) != nil }
             if !gone.isEmpty { index.withLock { $0.remove(zones: gone) } }
         }
+    }
+
+    /// Ends the rows of entries that a review no longer found. Only reviews see idle entries, so they miss a server's reset.
+    private func closeVanished(_ now: UInt64) {
+        let vanished: [DatapathConnection] = adopted.withLock { adopted in
+            let lost = adopted.values.filter { $0.at < now && $0.entry.phase == .open }.map(\.entry)
+            adopted = adopted.filter { $1.at >= now }
+            // Without an older survivor, another program may have flushed the table.
+            return adopted.values.contains { now > $0.entry.used + 2 * Self.reviewInterval } ? lost : []
+        }
+        withBatch(now) { batch in
+            for entry in vanished where tracker.find(entry.tuple, in: entry.zone, now: now) == nil {
+                close(entry, unlessUsedAfter: entry.used + Self.refreshInterval, &batch)
+            }
+        }
+    }
+
+    private func close(_ entry: DatapathConnection, unlessUsedAfter time: UInt64 = .max, _ batch: inout Batch) {
+        guard entry.tuple.ipProtocol == IPProtocol.tcp, let port = batch.view.port(entry.zone),
+            case .delivered(let rows) = entry.path(from: port, &batch.simulator)
+        else { return }
+        var closed = entry
+        closed.phase = .closed
+        let open = rows.filter { state.life(of: $0, now: batch.now).map { $0.used <= time } ?? false }
+        _ = update(open, by: closed, isNew: false, port, &batch)
     }
 
     private func adoptYoung(_ progress: inout Progress, _ now: UInt64) {
@@ -226,15 +267,10 @@ package final class ConnectionCollector: Sendable {
         guard let port = batch.view.port(entry.zone) else { return }
         guard entry.isConsistent else { return tracker.remove(entry) }
         var last = adopted.withLock { $0[key(entry)]?.entry }
-        if var earlier = last, earlier.translated != entry.translated {
+        if let earlier = last, earlier.translated != entry.translated {
             // The ports were reused between two sweeps, so the end of the earlier connection went unseen.
-            (earlier.phase, last) = (.closed, nil)
-            if entry.tuple.ipProtocol == IPProtocol.tcp,
-                case .delivered(let rows) = earlier.path(from: port, &batch.simulator)
-            {
-                _ = update(
-                    rows.filter { state.life(of: $0, now: batch.now) != nil }, by: earlier, isNew: false, port, &batch)
-            }
+            close(earlier, &batch)
+            last = nil
         }
         switch entry.path(from: port, &batch.simulator) {
         case .blocked: break
@@ -244,6 +280,12 @@ package final class ConnectionCollector: Sendable {
             let isNew =
                 last.map { $0.phase.hasEnded || $0.phase == .closing || entry.phase.rawValue < $0.phase.rawValue }
                 ?? true
+            // To a firewall that was added later, the connection is new.
+            if !isNew, rows.contains(where: { state.life(of: $0, now: batch.now) == nil }),
+                batch.simulator.isFilteredByRows(entry.tuple, entry.label, from: port)
+            {
+                return tracker.remove(entry)
+            }
             switch update(rows, by: entry, isNew: isNew, port, &batch) {
             case .done(let news): batch.news.formUnion(news)
             case .refused: return tracker.remove(entry)

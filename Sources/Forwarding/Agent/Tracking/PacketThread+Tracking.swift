@@ -21,8 +21,10 @@ struct BusyWatch {
 
 /// The packet threads' part in connections that the datapath tracks.
 extension PacketThread {
-    func isBusy(_ port: PortIndex) -> Bool {
-        busyPorts[port]?.isBusy(now: now) == true && collector?.hasLoaded(epoch.fabric.tag(port)) == true
+    func isBusy(_ port: PortIndex, _ key: FlowKey) -> Bool {
+        // The members of a large pool are busy only together.
+        if key.trackingMatch?.isReply == true { return busyServers.isBusy(now: now) }
+        return busyPorts[port]?.isBusy(now: now) == true && collector?.hasLoaded(epoch.fabric.tag(port)) == true
     }
 
     /// Brings the last verdict in line with the datapath's table, which may know more than the packet's key and the rows.
@@ -34,6 +36,7 @@ extension PacketThread {
             return
         }
         guard tracking.role != nil else { return }
+        if tracking.role == .reply { return _ = busyServers.note(now: now) }
         let record = epoch.fabric.ports[Int(port.value)]
         // An edge may have taken over another host's connections.
         if busyPorts[port, default: BusyWatch()].note(now: now),
@@ -45,6 +48,8 @@ extension PacketThread {
         guard key.trackingMatch == nil, case .commit(let commit)? = tracking.atSender, commit.label.target != 0 else {
             return
         }
+        // A flow would also choose servers for sessions that only rows know so far.
+        if !commit.isTCP, !collector.hasLoaded(record.tag) { simulator.forbidFlow() }
         thread.synchronize()
         guard let entry = collector.tracker.find(key.tuple, in: commit.zone, now: now), !entry.phase.hasEnded,
             entry.label.target != commit.label.target

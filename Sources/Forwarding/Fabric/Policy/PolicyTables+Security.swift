@@ -160,7 +160,9 @@ extension PolicyTables {
         for port in topology.ports.values where port.path.device.tenant == group.tenant {
             if port.security.contains(group.name) {
                 let leased = topology.assumptions.leased[port.path] ?? []
-                members[port.path] = PolicyTables.addresses(of: port).filter { !leased.contains($0.address) }
+                members[port.path] = PolicyTables.addresses(of: port).filter {
+                    !leased.contains($0.address) && (leased.isEmpty || $0.length > 0)
+                }
             }
         }
         security.members[group] = members

@@ -21,32 +21,12 @@ package struct TranslationView {
     package var internalAddresses: AddressGroupView
     /// Addresses that the router answers ARP and ND for, besides its own.
     package var answered: AddressGroupView
-    /// Sorted hashes of servers and ports that connections are redirected to, where the ports are known.
-    package var ports: UnsafePointer<UInt64>
-    var portCount: Int
-    /// Whether ``ports`` lacks some servers, because there are too many.
-    var isPortListTruncated: Bool
-    /// The servers of ``redirected``, sorted by address.
-    var servers: UnsafePointer<ServerPorts>
-    var serverCount: Int
+    /// The ports of ``redirected`` that connections may be redirected to. Packets from other ports are no replies to those.
+    package var serverPorts: ServerPorts
+    /// Those that a rule or pool names, up to ``portsPerTarget`` at once. Direct connections to them are tracked too.
+    package var targetPorts: ServerPorts
     /// Whether the router has entry addresses.
     package var publishes: Bool
-}
-
-/// The smallest ranges with all ports that a server gets redirected connections at. Packets from other ports are no replies to those.
-struct ServerPorts {
-    var address: IPAddress
-    var tcp: PortRange?
-    var udp: PortRange?
-
-    /// - Parameter ipProtocol: `nil` for all.
-    mutating func add(_ ranges: [PortRange], _ ipProtocol: UInt8?) {
-        func widened(_ old: PortRange?) -> PortRange? {
-            ranges.reduce(old) { PortRange(min($0?.first ?? .max, $1.first), max($0?.last ?? 0, $1.last)) }
-        }
-        if ipProtocol ?? IPProtocol.tcp == IPProtocol.tcp { tcp = widened(tcp) }
-        if ipProtocol ?? IPProtocol.udp == IPProtocol.udp { udp = widened(udp) }
-    }
 }
 
 /// Target of a rule or a virtual address.
@@ -103,8 +83,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var returns: Set<Prefix> = []
         var redirected: Set<Prefix> = []
         var internalAddresses: Set<Prefix> = []
-        var known: Set<UInt64> = []
-        var servers: [IPAddress: ServerPorts] = [:]
+        var (servers, named) = (ServerPorts.Draft(), ServerPorts.Draft())
         // Virtual addresses take precedence over rules.
         for (place, virtual) in translation.virtual.enumerated() {
             let (index, members) = pool(virtual.pool)
@@ -114,9 +93,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             for member in members {
                 redirected.insert(Prefix(member.address, length: member.address.family.width))
                 let range = member.port.map { [PortRange($0, $0)] } ?? asked
-                servers[member.address, default: ServerPorts(address: member.address)].add(range, virtual.ipProtocol)
-                if known.count > TranslationView.targetsPerRouter { continue }
-                known.formUnion(TranslationView.targets(member.address, range, virtual.ipProtocol))
+                servers.add(member.address, range, virtual.ipProtocol)
+                named.add(member.address, range, virtual.ipProtocol, limit: TranslationView.portsPerTarget)
             }
             destinationLines.append(
                 ChainSource.Line(
@@ -143,13 +121,11 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
                 let asked =
                     matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
                 for address in (0..<target.count).map(target.address) {
-                    servers[address, default: ServerPorts(address: address)].add(
-                        target.ports.map { [$0] } ?? asked,
+                    servers.add(
+                        address, target.ports.map { [$0] } ?? asked,
                         matched.ipProtocol.flatMap { $0.isInverted ? nil : $0.value })
-                }
-                if let range = target.ports, let ip = rule.condition.ipProtocol, !ip.isInverted {
-                    for number in 0..<target.count where known.count <= TranslationView.targetsPerRouter {
-                        known.formUnion(TranslationView.targets(target.address(number), [range], ip.value))
+                    if let range = target.ports, let ip = rule.condition.ipProtocol, !ip.isInverted {
+                        named.add(address, [range], ip.value, limit: TranslationView.portsPerTarget)
                     }
                 }
                 redirected.formUnion(target.prefixes)
@@ -195,9 +171,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             floatingByAddress: arena.keep(floating.sorted { $0.address < $1.address }),
             floatingByTarget: arena.keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
             floatingCount: floating.count, returns: programs[0].view, redirected: programs[1].view,
-            internalAddresses: programs[2].view, answered: programs[3].view, ports: arena.keep(known.sorted()),
-            portCount: known.count, isPortListTruncated: known.count > TranslationView.targetsPerRouter,
-            servers: arena.keep(servers.values.sorted { $0.address < $1.address }), serverCount: servers.count,
+            internalAddresses: programs[2].view, answered: programs[3].view,
+            serverPorts: ServerPorts(servers, in: arena), targetPorts: ServerPorts(named, in: arena),
             publishes: publishes)
         view = arena.keep([made])
         sets = programs
@@ -234,42 +209,7 @@ extension TranslationTarget {
 }
 
 extension TranslationView {
-    /// A range with all ports of a server that connections may be redirected to; `nil` if there are none.
-    package func serverPorts(of address: IPAddress, _ ipProtocol: UInt8) -> PortRange? {
-        let low = (0..<serverCount).partitionPoint { servers[$0].address < address }
-        guard low < serverCount, servers[low].address == address else { return nil }
-        return ipProtocol == IPProtocol.tcp
-            ? servers[low].tcp : ipProtocol == IPProtocol.udp ? servers[low].udp : PortRange(0, .max)
-    }
-
-    /// Whether connections are redirected to a port of a machine.
-    package func isTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
-        if portCount == 0 { return false }
-        let wanted = TranslationView.target(address, port, ipProtocol)
-        let low = (0..<portCount).partitionPoint { ports[$0] < wanted }
-        return low < portCount && ports[low] == wanted
-    }
-
-    /// Whether connections may be redirected to a port of a machine, if ``ports`` lacks some.
-    package func mayBeTarget(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
-        isPortListTruncated || isTarget(address, port, ipProtocol)
-    }
-
-    /// Maximum number of ports in ``ports`` for one server. Servers with more have none there, and direct connections to them
-    /// aren't noted.
     static let portsPerTarget = 64
-    /// Approximate maximum length of ``ports``. Servers beyond it are left out, too.
-    static let targetsPerRouter = 32_768
-
-    package static func targets(_ address: IPAddress, _ ranges: [PortRange], _ ipProtocol: UInt8) -> [UInt64] {
-        guard ranges.reduce(0, { $0 + Int($1.last) - Int($1.first) + 1 }) <= portsPerTarget else { return [] }
-        return ranges.flatMap { range in (range.first...range.last).map { target(address, $0, ipProtocol) } }
-    }
-
-    private static func target(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> UInt64 {
-        let kind = UInt64(port) << 16 | UInt64(ipProtocol) << 8 | UInt64(address.family.rawValue)
-        return mix(mix(address.high ^ 0xe703_7ed1_a0b4_28db, address.low ^ 0x9e37_79b9_7f4a_7c15), kind | 1 << 32)
-    }
 
     /// Entry of a floating address.
     package func floating(_ address: IPAddress) -> FloatingRecord? {

@@ -35,16 +35,30 @@ extension Simulator {
         label: TrackingLabel, translated: ConnectionTuple, rows: [PathRow]
     )? {
         walk(SimulatedPacket(request), at: port)
-        guard isKnownConnection, !verdict.connections.contains(where: \.isReturn), verdict.logs.isEmpty,
-            verdict.translations.allSatisfy({ !$0.isReturn && $0.original.source == $0.reply.destination }),
-            let delivery = soleDelivery, fabric.isTrackable(delivery.port),
-            let commit = clientCommit(to: delivery, in: 0),
-            capacityObstacle(from: port, to: delivery.port) == nil,
+        guard let delivery = loadableDelivery(from: port), let commit = clientCommit(to: delivery, in: 0),
             roundTripObstacle(from: port, delivery, commit) == nil
         else { return nil }
         var translated = commit.label.target == 0 ? request.tuple : delivery.key.tuple
         translated.sourcePort = delivery.key.sourcePort
         return (commit.label, translated, pathRows)
+    }
+
+    /// The delivery of the last simulated request, if rows decided it and an entry might replace them.
+    mutating func loadableDelivery(from port: PortIndex) -> Delivery? {
+        guard isKnownConnection, !verdict.connections.contains(where: \.isReturn), verdict.logs.isEmpty,
+            verdict.translations.allSatisfy({ !$0.isReturn && $0.original.source == $0.reply.destination }),
+            let delivery = soleDelivery, fabric.isTrackable(delivery.port),
+            capacityObstacle(from: port, to: delivery.port) == nil
+        else { return nil }
+        return delivery
+    }
+
+    /// Whether rules drop the requests of an entry when only rows tell their state.
+    package mutating func isFilteredByRows(_ tuple: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex)
+        -> Bool
+    {
+        walk(SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC)), at: port)
+        return verdict.drop == .filtered || verdict.drop == .filterRejected
     }
 
     /// Whether the last simulated packet is forwarded by rows that all exist.

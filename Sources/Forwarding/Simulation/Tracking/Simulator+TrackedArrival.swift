@@ -142,6 +142,15 @@ extension Simulator {
         finish()
     }
 
+    /// Whether the receiver of the last simulated request may send a datagram unasked. Peers with fixed ports keep a server's
+    /// entry alive, even if the client's entry and the rows were lost.
+    private mutating func passesAsRequest(_ datagram: FlowKey, to port: PortIndex) -> Bool {
+        guard datagram.ipProtocol == IPProtocol.udp, let peer = soleDelivery else { return false }
+        walk(SimulatedPacket(peer.key.reply), at: peer.port)
+        guard let back = soleDelivery else { return false }
+        return back.port == port && back.key.tuple == datagram.tuple && back.key.etherSource == datagram.etherSource
+    }
+
     /// Delivers a reply if rows know its connection, and reverses their NAT. The rows are found by simulating a request.
     private mutating func deliverByRows(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
         let reply = packet.key
@@ -160,7 +169,10 @@ extension Simulator {
             break
         }
         walk(SimulatedPacket(request), at: port)
-        let (found, isKnown) = (verdict, isKnownConnection)
+        var found = verdict
+        let isKnown = isKnownConnection
+        let isAllowedAsNew = !isKnown && passesAsRequest(reply, to: port)
+        if !isKnown { found.tags += verdict.tags }
 
         begin(packet)
         includeArrival()
@@ -174,7 +186,7 @@ extension Simulator {
         guard found.wait == nil else { return (verdict.wait, verdict.packets) = (found.wait, found.packets) }
         guard isKnown else {
             verdict.missed = missed + found.missed
-            return drop(.filtered, at: port.value)
+            return isAllowedAsNew ? emit(.local(port)) : drop(.filtered, at: port.value)
         }
         verdict.connections = found.connections.map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)

@@ -36,7 +36,7 @@ extension Simulator {
             let obstacle = attempt(packet, at: port, zone, assumption)
             if obstacle != nil { fallBackToRows(packet, at: port) }
             // Without a flow, the next packet loads the row again if that fails now.
-            if obstacle == .hasRow { verdict.isCacheable = false }
+            if obstacle == .hasRow, loadableDelivery(from: port) != nil { verdict.isCacheable = false }
         } else {
             walk(packet, at: port)
         }

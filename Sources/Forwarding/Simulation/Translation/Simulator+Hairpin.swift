@@ -111,9 +111,7 @@ extension Simulator {
             }
             return true
         }
-        guard hasPorts, isRedirected(view) else { return true }
-        verdict.mask.include(.sourcePort)
-        guard view.pointee.mayBeTarget(key.ipSource, key.sourcePort, key.ipProtocol) else { return true }
+        guard hasPorts, readPort(of: key.ipSource, isSource: true, in: view.pointee.targetPorts) else { return true }
         guard
             notesDirectNeighbors
                 || readPort(key.destinationPort, isSource: false, in: PortRange(0, Self.firstFreePort - 1))
@@ -125,7 +123,7 @@ extension Simulator {
     private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
         guard let quoted, key.ipDestination == quoted.source, scope.isAllowed || quoted.sourcePort < Self.firstFreePort,
-            view.pointee.mayBeTarget(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
+            view.pointee.targetPorts.contains(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
         else { return }
         // An answer to the quoted packet would have the reverse tuple.
         translating.match = state.translation(quoted.reversed, zone: place.device)
@@ -139,7 +137,7 @@ extension Simulator {
         of original: ConnectionTuple, toward next: IPAddress
     ) -> UInt16? {
         verdict.mask.includeSource(prefix: 128)
-        guard view.pointee.isTarget(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
+        guard view.pointee.targetPorts.contains(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
             bringsAnswers(place, tuple, toward: next)
         else { return nil }
         if assumed != nil { return freeSourcePort(for: tuple, of: original, place) }

@@ -41,7 +41,7 @@ extension Simulator {
         var client = PublishedClient(address: key.ipSource, isReply: false)
         let isListed =
             !hasPorts || key.ipFragment == FragmentKind.later
-            || view.pointee.serverPorts(of: key.ipDestination, key.ipProtocol)?.contains(key.destinationPort) == true
+            || view.pointee.serverPorts.contains(key.ipDestination, key.destinationPort, key.ipProtocol)
         client.needsSourceNAT =
             isSourceRoutedInside(root, routerRecords[Int(portRecords[Int(index)].device)].tag) || !isListed
         if client.needsSourceNAT || !isLocalWorkload(behind: index) {

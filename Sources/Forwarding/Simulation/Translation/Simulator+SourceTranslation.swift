@@ -18,7 +18,15 @@ extension Simulator {
             return true
         }
         if translating.isStatic { return !translating.isRedirected || begin(nil, view, place, toward: next) }
-        if let match = translating.match { return finish(match, place) }
+        if let match = translating.match {
+            // At other ports, only rows tell a translated connection from one to the floating IP.
+            if assumed != nil, view.pointee.floating(of: key.ipSource, port: place.outPort) != nil,
+                !readPort(of: key.ipSource, isSource: true, in: view.pointee.targetPorts)
+            {
+                return obstruct(.asymmetric)
+            }
+            return finish(match, place)
+        }
         let (isInternal, bits) = view.pointee.internalAddresses.holds(key.ipSource)
         verdict.mask.includeSource(prefix: rounded(bits, key.ipSource.family.width))
         if isInternal {

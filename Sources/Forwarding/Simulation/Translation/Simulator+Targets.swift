@@ -30,8 +30,7 @@ extension Simulator {
         if alwaysFollowsConnection(match) { return true }
         guard isAmidConnection else { return false }
         if let floating { return floating.target == match.reply.source }
-        return view.pointee.serverPorts(of: match.reply.source, key.ipProtocol)?.contains(match.reply.sourcePort)
-            == true
+        return view.pointee.serverPorts.contains(match.reply.source, match.reply.sourcePort, key.ipProtocol)
     }
 
     /// State of a connection to a floating address.

@@ -133,8 +133,14 @@ extension Simulator {
         let (isMember, bits) = view.pointee.redirected.holds(key.ipSource)
         verdict.mask.includeSource(prefix: isMember ? 128 : rounded(bits, key.ipSource.family.width))
         guard isMember, hasPorts, key.ipFragment != FragmentKind.later else { return isMember }
-        guard let ports = view.pointee.serverPorts(of: key.ipSource, key.ipProtocol) else { return false }
-        return readPort(key.sourcePort, isSource: true, in: ports)
+        return readPort(of: key.ipSource, isSource: true, in: view.pointee.serverPorts)
+    }
+
+    /// Whether a port of the packet is in a set. The flow matches only the bits that decide it.
+    mutating func readPort(of server: IPAddress, isSource: Bool, in set: ServerPorts) -> Bool {
+        let port = isSource ? key.sourcePort : key.destinationPort
+        let (isMember, range) = set.find(server, port, key.ipProtocol)
+        return readPort(port, isSource: isSource, in: range) && isMember
     }
 
     /// Notes a connection to the own address of a machine that other connections are redirected to. The machine's answers to both
@@ -162,11 +168,7 @@ extension Simulator {
     }
 
     private mutating func asksTarget(at server: IPAddress, _ view: UnsafePointer<TranslationView>) -> Bool {
-        guard let ports = view.pointee.serverPorts(of: server, key.ipProtocol),
-            readPort(key.destinationPort, isSource: false, in: ports)
-        else { return false }
-        verdict.mask.include(.destinationPort)
-        return view.pointee.isTarget(server, key.destinationPort, key.ipProtocol)
+        readPort(of: server, isSource: false, in: view.pointee.targetPorts)
     }
 
     /// Whether the packet goes to the own address of a machine with a floating one, and comes from where the floating one is used.
@@ -184,7 +186,7 @@ extension Simulator {
         if target.count > 1 || target.base < 0 && target.ports.first != target.ports.last {
             verdict.mask.includeSource(prefix: 128)
         }
-        let address = target.address(
+        var address = target.address(
             choices?.pick(among: target.count) ?? Int(truncatingIfNeeded: hash >> 33) % target.count)
         var port: UInt16?
         if target.hasPorts {
@@ -195,6 +197,14 @@ extension Simulator {
                 : choices?.pick(among: count) ?? Int(truncatingIfNeeded: hash >> 17) & 0xffff
             port = target.ports.first &+ UInt16(truncatingIfNeeded: ((offset % count) + count) % count)
             if count > 1, target.base >= 0, let port { choices?.shiftedPorts.append(port) }
+        }
+        if let tracked = assumed?.target, tracked != 0, target.count > 1 {
+            // The range may have changed since the connection began.
+            let number = port ?? key.destinationPort
+            address =
+                (0..<target.count).lazy.map(target.address).first {
+                    TrackingLabel.hash(ofTarget: $0, port: number) == tracked
+                } ?? address
         }
         return redirect(to: address, port: port, isFloating: false, "new", place)
     }

@@ -24,12 +24,15 @@ extension Topology {
             }
         }
         var indexes: [Set<DevicePath>: WorkloadIndex] = [:]
-        for var pool in pools.values where pool.followsWorkloads {
+        var selected: [String: Int] = [:]
+        for var pool in pools.values.filter(\.followsWorkloads).sorted(by: { $0.path < $1.path }) {
             let bridges = self.bridges(serving: pool.path)
             let index =
                 indexes[bridges] ?? WorkloadIndex(bridges.flatMap(topology.ports.ports(of:)), onlyBound: host != nil)
             indexes[bridges] = index
-            pool.members = index.members(of: pool, leases)
+            pool.members = index.members(
+                of: pool, leases, room: Pool.selectedPerTenant - selected[pool.path.tenant, default: 0])
+            selected[pool.path.tenant, default: 0] += pool.members.count { $0.selected != nil }
             if pool.locality != .any {
                 let local = Set(
                     index.all.filter { host != nil && $0.host == host }.flatMap {
@@ -68,17 +71,17 @@ private struct WorkloadIndex {
             .sorted { ($0.tunnelKey, $0.path) < ($1.tunnelKey, $1.path) }
         for (place, port) in all.enumerated() {
             let names = port.aliases.union([port.path.name]).map { "alias \($0.lowercased())" }
-            for selector in names + port.security.map({ "group \($0)" }) + [
-                "\(port.path.device.name)/\(port.path.name)"
-            ] {
+            let groups = port.owner == Port.attachmentOwner ? [] : port.security.map { "group \($0)" }
+            for selector in names + groups + ["\(port.path.device.name)/\(port.path.name)"] {
                 bySelector[selector, default: []].append(place)
             }
         }
     }
 
     /// If several entries select a server, the most specific one sets its weight and state.
-    func members(of pool: Pool, _ leases: LeaseLookup) -> [PoolMember] {
+    func members(of pool: Pool, _ leases: LeaseLookup, room: Int) -> [PoolMember] {
         var members = pool.members.filter { $0.selector == nil }
+        let limit = min(Pool.membersPerPool, members.count + room)
         var names = Set(members.map(\.name))
         let entries = [\PoolMember.workload, \.alias, \.group].flatMap { kind in
             pool.members.filter { $0[keyPath: kind] != nil }
@@ -88,7 +91,7 @@ private struct WorkloadIndex {
             // A container on several networks has a port on each.
             var containers: Set<String> = []
             for port in bySelector[selector, default: []].lazy.map({ all[$0] }) {
-                if members.count >= Pool.membersPerPool { break }
+                if members.count >= limit { break }
                 if let container = port.container, !containers.insert(container).inserted { continue }
                 for address in port.serverAddresses(leases) {
                     var member = PoolMember(address, port: entry.port, weight: entry.weight, state: entry.state)
@@ -97,11 +100,14 @@ private struct WorkloadIndex {
                 }
             }
         }
-        return Array(members.prefix(Pool.membersPerPool))
+        return Array(members.prefix(limit))
     }
 }
 
 extension Pool {
+    /// The members that the selectors of all pools of a tenant may find.
+    package static let selectedPerTenant = 16_384
+
     /// Whether the members in force depend on ports.
     package var followsWorkloads: Bool { locality != .any || members.contains { $0.selector != nil } }
 }

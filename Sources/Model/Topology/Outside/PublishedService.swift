@@ -126,11 +126,13 @@ extension [PublishedService] {
     /// Services share their host's entry address, unless they have the same ports at different addresses of the host.
     fileprivate var entryNames: [String] {
         var taken: [PublishedPort.Transport: RangeSet<Int>] = [:]
+        var names: Set<String> = []
         return map { service in
             let ports = RangeSet(Int(service.ports.port)..<Int(service.ports.ports.last) + 1)
             defer { taken[service.ports.transport, default: RangeSet()].formUnion(ports) }
             if taken[service.ports.transport]?.isDisjoint(ports) != false { return service.host }
-            return "\(service.host) \(service.owner) \(service.ports.address?.description ?? service.id)"
+            let name = "\(service.host) \(service.owner) \(service.ports.address?.description ?? service.id)"
+            return names.insert("\(name) \(service.ports.transport)").inserted ? name : "\(name) \(service.id)"
         }
     }
 }

@@ -9,4 +9,9 @@ package struct AnalysisAssumptions: Sendable, Equatable {
     package var awaited: [PortPath: [DHCPRange]] = [:]
     /// Whether hosts replace the addresses of published ports' clients, as they do before ``TunnelKeys/trackingFormat``.
     package var hidesClients = false
+    /// The addresses of hosts, besides those of their tunnels.
+    package var hostAddresses: [String: Set<IPAddress>] = [:]
+
+    /// Whether a port has leases and no configured address. Its guard then accepts any address.
+    package func hasOnlyLeases(_ port: Port) -> Bool { leased[port.path]?.count == port.addresses.count }
 }

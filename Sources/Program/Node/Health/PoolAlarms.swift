@@ -12,11 +12,19 @@ extension Agent {
     func poolAlarms(_ topology: Topology) -> [Alarm] {
         if topology.pools.isEmpty { return [] }
         let dead = reach().dead
-        var alarms: [Alarm] = []
+        var alarms = fullPoolAlarms(topology)
         for router in topology.routers.values where router.isEnabled && !router.translation.virtual.isEmpty {
-            for virtual in topology.unserved(of: router, works: { works($1, in: $0, behind: router.path, lost: dead) })
-            where !Transit.isEntry(virtual.address) {
+            let unserved = topology.unserved(of: router) { works($1, in: $0, behind: router.path, lost: dead) }
+            let served = Set(Set(router.translation.virtual).subtracting(unserved).map(\.pool))
+            for virtual in unserved where !Transit.isEntry(virtual.address) {
                 let pool = DevicePath(tenant: router.path.tenant, name: virtual.pool)
+                // A pool with selectors is published in both families, even if its workloads have one.
+                if Transit.contains(Prefix(virtual.address)), served.contains(virtual.pool),
+                    topology.pools[pool]?.members.contains(where: { $0.address.family == virtual.address.family })
+                        == false
+                {
+                    continue
+                }
                 let (cause, remedy) = explain(topology.pools[pool], virtual.address.family, router.path, dead: dead)
                 alarms.append(
                     Alarm(
@@ -27,6 +35,21 @@ extension Agent {
             }
         }
         return alarms
+    }
+
+    private func fullPoolAlarms(_ topology: Topology) -> [Alarm] {
+        let pools = topology.pools.values.filter { $0.members.last?.selected != nil }
+        let counts = Dictionary(
+            pools.map { ($0.path.tenant, $0.members.count { $0.selected != nil }) }, uniquingKeysWith: +)
+        let full =
+            pools.filter { $0.members.count >= Pool.membersPerPool }.map { ("pool \($0.path)", Pool.membersPerPool) }
+            + counts.filter { $1 >= Pool.selectedPerTenant }.map { ("tenant \($0)", $1) }
+        return full.map { name, limit in
+            Alarm(
+                .pool, about: name,
+                "\(name) has reached its limit of \(limit) pool members, so further workloads get no connections",
+                remedy: "select fewer workloads")
+        }
     }
 
     private func explain(

@@ -36,6 +36,8 @@ final class OtherHosts: Sendable {
     /// Whether ways out may open.
     var areKnown: Bool { known.withLock { $0 != nil } }
 
+    var addresses: [String: Set<IPAddress>] { known.withLock { $0?.mapValues(\.addresses) ?? [:] } }
+
     var all: [Exposure] {
         let known = known.withLock { $0 } ?? [:]
         return replica.state.nodes.values.sorted { $0.name < $1.name }.map { node in

@@ -8,19 +8,22 @@ import { command, facts, hint, loaded, small, state } from "../parts/basics.js";
 import { action } from "../parts/controls.js";
 
 /** @param {Member} member */
-function nameOf({ address, port }) {
-    return port ? `${address} port ${port}` : address;
+function nameOf({ address, workload, port }) {
+    return `${workload ?? address}${port ? ` port ${port}` : ""}`;
 }
 
 /**
  * @param {Stored} pool
- * @param {Member} member
- * @param {MemberStatus["views"]} views
+ * @param {MemberStatus} status
  */
-function row(pool, member, views) {
+function row(pool, { member, workload, views }) {
     const isInUse = member.state === "up";
     async function toggle() {
-        const members = pool.members?.map((one) => one === member ? { ...one, state: isInUse ? "drain" : "up" } : one);
+        // A member that a group or an alias selects gets an entry for its port.
+        const entry = { ...member, state: isInUse ? "drain" : "up" };
+        if (workload) Object.assign(entry, { address: undefined, workload: workload.replace(/^[^/]*\//, "") });
+        const members = pool.members?.map((one) => nameOf(one) === nameOf(entry) ? entry : one) ?? [];
+        if (!members.includes(entry)) members.push(entry);
         await change("pools", pool, { members });
         return `${nameOf(member)} gets ${isInUse ? "no new connections" : "connections again"}.`;
     }
@@ -36,6 +39,7 @@ function row(pool, member, views) {
         " ",
         sign,
         small(`weight ${member.weight} · ${connections}`),
+        workload && small(workload),
         worst?.reason && small(`check: ${worst.reason}`),
     );
     return h("li.spread", { key: nameOf(member) }, words, action(isInUse ? "Drain" : "Use again", toggle));
@@ -44,8 +48,7 @@ function row(pool, member, views) {
 /** @param {Stored} pool */
 export function poolSummary(pool) {
     const members = loaded(live(`pools/${pool.name}/members`, { stale: true }, 2), (statuses) => {
-        const views = new Map(statuses.map(({ member, views }) => [nameOf(member), views]));
-        const rows = pool.members?.map((member) => row(pool, member, views.get(nameOf(member)) ?? [])) ?? [];
+        const rows = statuses.map((status) => row(pool, status));
         return rows.length ? h("ul.rows", {}, rows) : hint("No members.");
     });
     return [facts({ Algorithm: pool.algorithm }), members, command("member", pool.name)];

@@ -9,6 +9,7 @@ import { callout, command, commas, facts, loaded, section, silence, small, state
 import { captureButton } from "../parts/capture.js";
 import { action } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
+import { groupsOf } from "./rules.js";
 
 /** @type {Partial<Record<string, string>>} */
 const MEANINGS = { unbound: "unbound: no machine is connected", disabled: "disabled: all its packets are dropped" };
@@ -45,7 +46,7 @@ function countRow({ direction, reason, rule, amount }) {
 export function portSummary(port) {
     const reading = live("port-status", { port: port.name }, 2);
     const status = reading.value;
-    const groups = port.security?.map((group) =>
+    const groups = groupsOf(port)?.map((group) =>
         objectLink("security-group", `${tenantOf(port.name)}/${group}`, group)
     );
     return [

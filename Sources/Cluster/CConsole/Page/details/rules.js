@@ -2,7 +2,7 @@
 // The rules that apply to an object, with the packets that matched them.
 import { live } from "../core/live.js";
 import { parseSecurityRule } from "../core/released.js";
-import { number, tenantOf, time } from "../core/words.js";
+import { deviceOf, number, tenantOf, time } from "../core/words.js";
 import { hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
 
@@ -84,10 +84,23 @@ function ruleList(kind, name) {
 }
 
 /**
+ * A port's own security groups, or else the default of its bridge.
+ * @param {Stored} port
+ */
+export function groupsOf(port) {
+    const isWorkload = !["peer", "segment", "vxlan", "card"].some((key) => key in port) && port.owner !== "attach";
+    if (port.security?.length || !isWorkload) return port.security;
+    const bridges = live("bridges", { tenant: tenantOf(port.name), stale: true, limit: 5000 }).value?.items;
+    return bridges?.find(({ name }) => name === deviceOf(port.name))?.security;
+}
+
+/**
  * @param {Stored} object
  * @param {string} kind
  */
-export function rulesOf({ name, security = [], inbound, outbound, nat }, kind) {
+export function rulesOf(object, kind) {
+    const { name, inbound, outbound, nat } = object;
+    const security = (kind === "port" ? groupsOf(object) : object.security) ?? [];
     if (kind === "chain" || kind === "security-group") return ruleList(kind, name);
     const tenant = tenantOf(name);
     const sections = [
