@@ -43,7 +43,9 @@ extension PacketThread {
         consultTracker(packet, at: port, thread)
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
-        if picksUp(packet.key) || answersUnknownSYN(packet.key) || lacksState && !simulator.verdict.outputs.isEmpty {
+        if picksUp(packet.key) || answersUnknownSYN(packet.key)
+            || lacksState && (!simulator.verdict.outputs.isEmpty || mayHaveMoved(port, packet.key))
+        {
             if holdsForState(packet, at: port, attempt) { return false }
         }
         if comesTooEarly(packet.key) { simulator.refuse(.notCaughtUp) }

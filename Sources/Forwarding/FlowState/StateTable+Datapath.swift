@@ -53,13 +53,16 @@ extension StateTable {
     ) -> Adoption {
         var news: [Tag] = []
         // All rows begin before any is established, so that a refusal leaves only rows that expire soon.
-        for row in rows {
+        for (index, row) in rows.enumerated() {
             if let life = life(of: row, now: used) {
                 guard life.phase == .closing || life.phase == .closed, phase != .closing, !phase.hasEnded else {
                     continue
                 }
-                if !isNew, !life.isFinished { continue }
-                if !isNew, used <= life.used &+ Self.imprecision { return .ended }
+                // Only the first row is surely its own: a router's chains see two connections alike until one gets another port.
+                if !isNew, index == 0 {
+                    if !life.isFinished { continue }
+                    if used <= life.used &+ Self.imprecision { return .ended }
+                }
             }
             let first = row.packet(flags: row.tuple.ipProtocol == IPProtocol.tcp ? TCPFlags.syn : 0, isReply: false)
             if learn(first, owner: owner, now: used, newEntries: &newEntries) == .refused { return .refused }

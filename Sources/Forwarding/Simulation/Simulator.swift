@@ -108,6 +108,8 @@ package struct Simulator: ~Copyable {
     var vouchable: UInt64 = 0
     /// Connection of the packet that is quoted, if this one is an ICMP error.
     var quoted: ConnectionTuple?
+    /// The pool member that was chosen for the packet.
+    var chosenMember: BalanceChoice?
     /// The current router, if it has routes of equal cost whose next hops may be stateful.
     var sharingRouter: Tag?
     /// Whether the packet is a later IPv6 fragment. Its flow key lacks the protocol, so a verdict that read the protocol can't
@@ -243,6 +245,7 @@ package struct Simulator: ~Copyable {
         (ruleSteps, lostCopies) = (0, 0)
         quoted = nil
         published = nil
+        chosenMember = nil
         queryID = nil
         translating.view = -1
         if !answered.isEmpty { answered = [] }
@@ -297,6 +300,11 @@ package struct Simulator: ~Copyable {
             verdict.drop = nil
         } else if verdict.drop == nil, verdict.wait == nil {
             verdict.drop = .consumed
+        }
+        if var refused = chosenMember, verdict.drop == .filtered || verdict.drop == .filterRejected {
+            // Otherwise a member that rules keep the client from would have the turn for ever.
+            refused.seconds = 0
+            verdict.learned.append(.balance(refused))
         }
         if verdict.connections.isEmpty, verdict.translations.isEmpty { return }
         for index in verdict.packets.indices where verdict.packets[index].kind != .request {

@@ -21,7 +21,7 @@ extension ConnectionCollector {
             if let old = tracker.find(entry.tuple, in: entry.zone, now: now) {
                 let isSame = (old.translated, old.label.peer) == (entry.translated, entry.label.peer)
                 if isSame && !wasRejected || old.phase.hasEnded || old.phase == .closing { return }
-                tracker.remove(old)
+                remove(old)
             }
             if tracker.add(entry, now: now) { noteAdopted(entry, now: now) }
         }

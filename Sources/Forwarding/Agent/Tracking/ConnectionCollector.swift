@@ -252,6 +252,11 @@ package final class ConnectionCollector: Sendable {
         guard view.withLock({ $0.scope.ports[entry.zone] == nil }) else { return }
         let isOver = entry.phase.hasEnded || entry.label.isDNS && entry.phase == .answered
         if entry.label.isClient, !isOver || adopted.withLock({ $0[key(entry)] != nil }) { adopt(entry, &batch) }
+        remove(entry)
+    }
+
+    /// Removes an entry, and leaves its rows as they are.
+    func remove(_ entry: DatapathConnection) {
         tracker.remove(entry)
         adopted.withLock { $0[key(entry)] = nil }
     }
@@ -265,7 +270,7 @@ package final class ConnectionCollector: Sendable {
     /// Makes or updates the rows of a client's entry. Removes an entry that is over a quota, or has lost its server.
     private func adopt(_ entry: DatapathConnection, _ batch: inout Batch) {
         guard let port = batch.view.port(entry.zone) else { return }
-        guard entry.isConsistent else { return tracker.remove(entry) }
+        guard entry.isConsistent else { return remove(entry) }
         var last = adopted.withLock { $0[key(entry)]?.entry }
         if let earlier = last, earlier.translated != entry.translated {
             // The ports were reused between two sweeps, so the end of the earlier connection went unseen.
@@ -277,19 +282,17 @@ package final class ConnectionCollector: Sendable {
         case .retargeted:
             if view.withLock({ $0.fabric }) === batch.view.fabric { dismiss(entry, batch.view.fabric.tag(port)) }
         case .delivered(let rows):
-            let isNew =
-                last.map { $0.phase.hasEnded || $0.phase == .closing || entry.phase.rawValue < $0.phase.rawValue }
-                ?? true
+            let isNew = last.map(entry.mayFollow) ?? true
             // To a firewall that was added later, the connection is new.
             if !isNew, rows.contains(where: { state.life(of: $0, now: batch.now) == nil }),
                 batch.simulator.isFilteredByRows(entry.tuple, entry.label, from: port)
             {
-                return tracker.remove(entry)
+                return remove(entry)
             }
             switch update(rows, by: entry, isNew: isNew, port, &batch) {
             case .done(let news): batch.news.formUnion(news)
-            case .refused: return tracker.remove(entry)
-            case .ended: if entry.isIdle(now: batch.now) { return tracker.remove(entry) }
+            case .refused: return remove(entry)
+            case .ended: if entry.isIdle(now: batch.now) { return remove(entry) }
             }
             noteAdopted(entry, now: batch.now)
         }
@@ -330,6 +333,13 @@ package final class ConnectionCollector: Sendable {
 extension DatapathConnection {
     fileprivate func path(from port: PortIndex, _ simulator: inout Simulator) -> Simulator.EntryPath {
         simulator.path(of: tuple, sourcePort: translated.sourcePort, label, from: port)
+    }
+
+    /// Whether this may be a later connection on the ports of an entry that was seen before. An entry that missed its SYN-ACK stays
+    /// in that phase while rows carry the connection to its end.
+    fileprivate func mayFollow(_ last: DatapathConnection) -> Bool {
+        last.phase.hasEnded || last.phase == .closing || phase.rawValue < last.phase.rawValue
+            || last.phase == .synSent && phase != .synSent
     }
 
     /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.

@@ -27,6 +27,12 @@ extension PacketThread {
         return busyPorts[port]?.isBusy(now: now) == true && collector?.hasLoaded(epoch.fabric.tag(port)) == true
     }
 
+    /// Whether a datagram's port is so new here that its last host may still be handing over its connections.
+    func mayHaveMoved(_ port: PortIndex, _ key: FlowKey) -> Bool {
+        key.ipProtocol == IPProtocol.udp && key.trackingPass != nil
+            && collector?.hasLoaded(epoch.fabric.tag(port)) == false
+    }
+
     /// Brings the last verdict in line with the datapath's table, which may know more than the packet's key and the rows.
     func consultTracker(_ packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
         guard let collector else { return }

@@ -49,15 +49,18 @@ package final class UserspaceTracker: ConnectionTracker {
     /// - Returns: the tuple that the packet continues with; `nil` if it has to be dropped.
     package func apply(_ step: TrackingStep, to key: inout FlowKey, now: UInt64) -> ConnectionTuple? {
         let (tuple, flags) = (key.tuple, key.tcpFlags)
-        func follow(in zone: UInt16) -> DatapathConnection? {
-            match(tuple, zone) { $0.follow(flags, isReply: $1, now: now) }
-        }
         switch step {
         case .follow(let zone):
-            _ = follow(in: zone)
+            _ = match(tuple, zone) { $0.follow(flags, isReply: $1, now: now) }
             return tuple
         case .lookUp(let pass):
-            let found = follow(in: pass.zone)
+            let found = match(tuple, pass.zone) { entry, isReply in
+                // A SYN by another host is a collision. It must not replace a connection that is only half closed.
+                let collides =
+                    pass.kind == .published && flags & TCPFlags.syn != 0 && entry.label.peer != UInt32(pass.entryHost)
+                return collides && !entry.phase.hasEnded
+                    ? entry.isAlive(now) : entry.follow(flags, isReply: isReply, now: now)
+            }
             key.recirculationID = pass.id
             key.trackingMatch = found.map { TrackingMatch($0.label, isReply: $0.tuple != tuple) }
             guard pass.kind == .reply, let found, found.tuple != tuple else { return tuple }

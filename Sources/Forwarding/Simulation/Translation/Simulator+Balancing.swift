@@ -44,7 +44,9 @@ extension Simulator {
             }
             if isTracing {
                 let name = fabric.tables.policy.poolPath(index).map { "pool \($0.name)" } ?? "its pool"
-                noteTranslation("no member of \(name) takes connections", place)
+                noteTranslation(
+                    "no member of \(name) takes connections"
+                        + (pool?.locality == .require ? " on this host, as its locality requires" : ""), place)
             }
             verdict.isCacheable = false
             drop(.noMember, at: place.inPort)
@@ -59,6 +61,7 @@ extension Simulator {
         translating.balance = BalanceChoice(
             pool: .balance(pool.tag, zone: place.device), member: member.identity, client: key.ipSource,
             seconds: pool.persistence)
+        chosenMember = translating.balance
         if member.port == 0, target.portOffset != 0 { choices?.shiftedPorts.append(asked) }
         let name = fabric.tables.policy.poolPath(index)?.name ?? ""
         return redirect(
