@@ -27,11 +27,13 @@ package struct MemberAnswer: Codable, Sendable, Equatable {
     package var member: Value
     /// The port that a selector of the pool has found.
     package var workload: String?
+    /// The alias or group entry that selects this port.
+    package var selector: Value?
     /// One per router.
     package var views: [View]
 
-    package init(member: Value, workload: String? = nil, views: [View]) {
-        self.workload = workload
+    package init(member: Value, workload: String? = nil, selector: Value? = nil, views: [View]) {
+        (self.workload, self.selector) = (workload, selector)
         self.member = member
         self.views = views
     }

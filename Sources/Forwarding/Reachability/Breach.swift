@@ -32,7 +32,7 @@ extension Topology {
     package func futureBreaches(of tenant: String) -> [String] {
         var claims = claims(of: tenant).filter { !$0.reaches }
         if claims.isEmpty { return [] }
-        var emptyGroups: Set<String> = []
+        var emptyGroups = Set(pools.values(of: tenant).flatMap(\.members).compactMap(\.group))
         for case .group(let path) in claims.flatMap({ [$0.from, $0.to] }) where securityGroups[path] != nil {
             emptyGroups.insert(path.name)
         }

@@ -60,6 +60,12 @@ extension Topology {
     /// each of some security groups.
     func withFutureWorkloads(of tenant: String, groups: Set<String>) -> Topology {
         var topology = self
+        // A pool that finds nobody yet may select the first of them.
+        let awaited = pools.values(of: tenant).flatMap(\.members).compactMap(\.alias)
+        let present =
+            awaited.isEmpty
+            ? [] : devices(of: tenant).flatMap(ports.ports(of:)).flatMap { $0.aliases.union([$0.path.name]) }
+        let aliases = Set(awaited.map { $0.lowercased() }).subtracting(present.map { $0.lowercased() })
         for bridge in bridges.values where bridge.path.tenant == tenant {
             let gateways = ports.linked(of: bridge.path).compactMap { $0.peer.flatMap { ports[$0] } }
             let networks = Set(bridge.subnets + gateways.flatMap(\.addresses).map(\.network)).sorted()
@@ -71,6 +77,7 @@ extension Topology {
                         name: number == 1 ? "(other new workload)" : Self.futurePort + (group.map { " in \($0)" } ?? "")
                     ),
                     kind: .bridge)
+                if number == 0 { port.aliases = aliases }
                 port.security = group.map { [$0] } ?? []
                 port.addresses = networks.compactMap { network in
                     let size = 1 << min(16, network.family.width - network.length)

@@ -39,8 +39,8 @@ extension Topology {
         found += tenants.flatMap(transitRules)
         for pool in tenants.flatMap({ pools.values(of: $0) }) {
             for name in pool.members.compactMap(\.workload)
-            where PortPath("\(pool.path.tenant)/\(name)").flatMap({ ports[$0] }) == nil {
-                found.append("\(pool.path): member \(name) is no port yet")
+            where PortPath("\(pool.path.tenant)/\(name)").flatMap({ ports[$0] })?.isOfWorkload != true {
+                found.append("\(pool.path): member \(name) isn't a workload's port")
             }
         }
         return found.sorted().prefix(10).map { "warning: \($0)" }

@@ -35,8 +35,9 @@ extension RunningState {
     ///
     /// - Parameters:
     ///   - current: the object in force.
+    ///   - topology: the topology in force.
     ///   - isRecorded: whether the cluster's format can record what was applied, see ``TopologyObject/recordFormat``.
-    func merge(_ current: TopologyObject?, into object: inout TopologyObject, isRecorded: Bool) {
+    func merge(_ current: TopologyObject?, in topology: Topology, into object: inout TopologyObject, isRecorded: Bool) {
         if var port = object.as(Port.self) {
             let old = current?.as(Port.self)
             let applied = bindings[port.path]
@@ -58,6 +59,15 @@ extension RunningState {
                 guard let state = states[name], applied[name] == nil || applied[name] == old?.appliedStates[name]
                 else { continue }
                 pool.members[index].state = state
+            }
+            // `selvage member` takes a selected server out of service by an entry for its port.
+            let names = Set(pool.members.map(\.name))
+            for entry in old?.members ?? []
+            where entry.state != .up && !names.contains(entry.name) && old?.appliedStates[entry.name] == nil {
+                let port = entry.workload.flatMap { PortPath("\(pool.path.tenant)/\($0)") }
+                if topology.entry(of: pool, selecting: port, servicePort: entry.port) != nil {
+                    pool.members.append(entry)
+                }
             }
             pool.appliedStates = isRecorded ? applied : [:]
             object.content = pool

@@ -134,11 +134,13 @@ struct MemberCommand: ReportingCommand {
         var resource: Value = try await client.value("GET", path)
         var members = resource["members"]?.items ?? []
         var place = members.firstIndex { Self.name($0) == Self.name(new) }
-        if place == nil, !add, let own = try await entry(overriding: Self.name(new), in: pool) {
-            place = members.firstIndex { Self.name($0) == Self.name(own) }
-            if place == nil, remove {
-                throw Complaint("\(member) is in \(pool) by a group or an alias: remove that, or pass --state down")
+        let selected =
+            add || place != nil && new["workload"] == nil ? nil : try await entry(overriding: Self.name(new), in: pool)
+        if let (own, selector) = selected {
+            if let selector, remove {
+                throw Complaint("\(member) is in \(pool) by \(Self.name(selector)): remove that, or pass --state down")
             }
+            place = members.firstIndex { Self.name($0) == Self.name(own) }
             if place == nil { (place, members) = (members.count, members + [own]) }
         }
         if add {
@@ -147,7 +149,8 @@ struct MemberCommand: ReportingCommand {
             members.append(new)
         } else {
             guard let place else {
-                let known = members.map { Self.name($0) }.joined(separator: ", ")
+                let found = try await self.members(of: pool).filter { $0.workload != nil }.map(\.member)
+                let known = (members + found).map { Self.name($0) }.joined(separator: ", ")
                 throw Complaint(
                     "\(member) is no member of \(pool): it has \(known.isEmpty ? "none" : known); --add adds one")
             }
@@ -156,6 +159,11 @@ struct MemberCommand: ReportingCommand {
             } else {
                 if let state { members[place]["state"] = .string(state) }
                 if let weight { members[place]["weight"] = .integer(weight) }
+                if let selector = selected?.selector,
+                    ["state", "weight"].allSatisfy({ selector[$0]?.text == members[place][$0]?.text })
+                {
+                    members.remove(at: place)
+                }
             }
         }
         let revision = resource["revision"]?.text ?? "0"
@@ -173,25 +181,26 @@ struct MemberCommand: ReportingCommand {
                 ? "is in"
                 : "has \([state.map { "state \($0)" }, weight.map { "weight \($0)" }].compactMap(\.self).joined(separator: " and ")) in"
         try output.show(answer) { print("\(member) \(what) \(pool), revision \(answer.revision)") }
+        if add, try parse(member).selector != nil { note("selvage member \(pool) lists the workloads that it selects") }
         try waiting.report(answer.wait)
     }
 
     /// An entry for the port of a member that a selector has found. An entry for its address would outlive the workload.
-    private func entry(overriding name: String, in pool: String) async throws -> Value? {
+    private func entry(overriding name: String, in pool: String) async throws -> (entry: Value, selector: Value?)? {
         for found in try await members(of: pool) {
             guard let port = found.workload.flatMap({ PortPath($0) }) else { continue }
             var entry = try parse(
                 "\(port.device.name)/\(port.name)" + (found.member["port"]?.text.map { ":\($0)" } ?? "")
             ).value(.api)
             (entry["weight"], entry["state"]) = (found.member["weight"], found.member["state"])
-            if [found.member, entry].map(Self.name).contains(name) { return entry }
+            if [found.member, entry].map(Self.name).contains(name) { return (entry, found.selector) }
         }
         return nil
     }
 
     private static func name(_ member: Value) -> String {
         let group = member["group"]?.text.map { "group \($0)" }
-        let address = ["address", "workload", "alias"].compactMap { member[$0]?.text }.first ?? group ?? ""
+        let address = group ?? ["workload", "alias", "address"].compactMap { member[$0]?.text }.first ?? ""
         guard let port = member["port"]?.text else { return address }
         return address.contains(":") ? "[\(address)]:\(port)" : "\(address):\(port)"
     }

@@ -18,6 +18,7 @@ func tree(_ topology: Topology) -> [String] {
             lines.append("  router \(path.name)\(router.isEnabled ? "" : "  (disabled)")")
             for port in topology.ports(of: path) { lines.append("    " + line(port)) }
             for route in router.routes { lines.append("    route \(route)") }
+            for publication in router.publications { lines.append("    publish \(publication.summary)") }
         }
     }
     return lines

@@ -120,7 +120,7 @@ package struct PacketCounts: Counts {
             help: "Tracked connections on this host."),
         Counter(
             "ports tracked in the datapath", { UInt64($0.trackedPorts) },
-            Metric("selvage_datapath_tracked_ports", "Ports whose TCP connections the datapath may track.")),
+            Metric("selvage_datapath_tracked_ports", "Ports whose new connections the datapath may track.")),
         Counter(
             "connections refused, full", { $0.state.connectionCount.refused }, refused("connection"),
             help: "Connections not tracked because the table was full or the tenant's share was used up."),

@@ -13,7 +13,12 @@ import Wire
 extension Questions {
     static let endConnection = NodeQuestion("endConnection", "", ["tenant": "", "connection": ""], on: .details) {
         node, arguments in
-        node.agent.end(try TrafficEndpoints.connection(arguments["connection"] ?? ""), of: arguments["tenant"] ?? "")
+        let tuple = try TrafficEndpoints.connection(arguments["connection"] ?? "")
+        let tenant = arguments["tenant"] ?? ""
+        if node.agent.end(tuple, of: tenant) { return true }
+        // Rows have a published port's entry address in place of the host's.
+        guard case .published(_, let sent, _) = node.followInbound(tuple) else { return false }
+        return node.agent.end(sent, of: tenant)
     }
 }
 

@@ -48,6 +48,7 @@ type Device = {
 };
 type Trace = { steps: string[][]; verdict: string; next: Trace[] };
 type Packets = {
+    host?: string;
     from?: string;
     to?: string;
     source?: string;
@@ -105,6 +106,7 @@ type Rule = { id: string; match?: Record<string, string[]>; action?: string };
 type Member = { workload?: string; address: string; port?: number; state: string; weight: number };
 type MemberStatus = {
     member: Member;
+    selector?: Member;
     workload?: string;
     views: { health: string; reason?: string; connections: number }[];
 };

@@ -50,7 +50,10 @@ extension Pool: TenantObject {
 
     package static func details(of pool: Value) -> (columns: [Column], rows: [Value])? {
         (
-            [Column("address", title: "MEMBER"), Column("port"), Column("weight"), Column("state")],
+            [
+                Column("address", title: "MEMBER"), Column("port"), Column("weight"), Column("state"),
+                Column("workload"), Column("alias"), Column("group"),
+            ],
             pool["members"]?.items ?? []
         )
     }
@@ -73,16 +76,15 @@ extension PoolMember: Record {
         return spelling
     }()
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "The server's address").usually("none").written { member, _ in
-            member.selector == nil
-        },
+        Field("address", \.address, .address, "The server's address. The API shows 0.0.0.0 with the next three")
+            .usually("none").always(in: .api),
         Field("workload", \.workload, .optional(.workload), "Or a port, with its configured or leased addresses")
-            .excludes("address").since(11),
+            .since(11),
         Field("alias", \.alias, .optional(.name), "Or all ports with this name or alias").excludes(
-            "address", "workload"
+            "workload"
         ).since(11),
         Field("group", \.group, .optional(.name), "Or all ports in this security group").excludes(
-            "address", "workload", "alias"
+            "workload", "alias"
         ).since(11),
         Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used"),
         Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
@@ -94,6 +96,9 @@ extension PoolMember: Record {
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         if given["address"] == nil, selector == nil {
             throw Mistake("names no server", "add address, workload, alias or group")
+        }
+        if let selector, address != .blank {
+            throw Mistake("has both an address and \(selector)", "write one member for each")
         }
     }
 }

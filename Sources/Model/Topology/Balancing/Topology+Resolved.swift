@@ -47,6 +47,17 @@ extension Topology {
         return topology
     }
 
+    /// The entry of a pool that selects a port by an alias or a group.
+    ///
+    /// - Parameter servicePort: the member's own TCP or UDP port.
+    package func entry(of pool: Pool, selecting path: PortPath?, servicePort: UInt16?) -> PoolMember? {
+        guard let port = path.flatMap({ ports[$0] }) else { return nil }
+        let (names, groups) = (port.aliases.union([port.path.name]).map { $0.lowercased() }, security(of: port))
+        let entries = pool.members.filter { $0.port == servicePort }
+        return entries.first { $0.alias.map { names.contains($0.lowercased()) } == true }
+            ?? entries.first { $0.group.map(groups.contains) == true }
+    }
+
     /// The tenant's bridges that links connect to the pool's routers; all of them while no router uses the pool.
     private func bridges(serving pool: DevicePath) -> Set<DevicePath> {
         var unseen = routers.values.filter { $0.balances(pool) }.map(\.path)

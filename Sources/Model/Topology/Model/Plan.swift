@@ -52,7 +52,7 @@ package struct Plan: Sendable, Equatable {
             after.assignedKey = before?.assignedKey ?? 0
             after.keepSecrets(of: before)
             if let old = before?.as(Expectations.self), old.claims == after.as(Expectations.self)?.claims { continue }
-            running?.merge(before, into: &after, isRecorded: isRecorded)
+            running?.merge(before, in: current, into: &after, isRecorded: isRecorded)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {
                 port.keepMAC(of: old)
                 after.content = port

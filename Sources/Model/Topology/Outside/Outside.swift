@@ -50,6 +50,16 @@ package struct Publication: Record {
     /// `nil`: all addresses of these hosts.
     package var address: IPAddress?
 
+    /// One line for people.
+    package var summary: String {
+        let words: [String?] = [
+            "\(transport.rawValue) \(ports)", address.map { "at \($0)" },
+            hosts.isEmpty ? nil : "on \(hosts.sorted().joined(separator: ", "))",
+            machine.map { "to \($0)" }, pool.map { "to pool \($0)" }, target.map { "port \($0)" },
+        ]
+        return words.compactMap(\.self).joined(separator: " ")
+    }
+
     package static let blank = Publication()
     package static let fields: [Field] = [
         Field("protocol", \.transport, .choice, "IP protocol"),

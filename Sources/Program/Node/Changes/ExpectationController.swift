@@ -42,7 +42,8 @@ struct ExpectationController: NodeService, Reconciler {
             let breaches = try await threads.run(on: .shared, for: Topology.cluster) {
                 working?.breaches(of: tenant).sorted { $0.isCertain && !$1.isCertain } ?? []
             }
-            let remedy = "fix failed hosts and pool members first; selvage history --all shows what was changed"
+            let remedy =
+                "look for failed hosts and pool members, and for new workloads; selvage history --all shows what was changed"
             alarms += breaches.prefix(Self.maxAlarmsPerTenant).map {
                 Alarm(
                     .expectation, about: $0.subject, $0.text,

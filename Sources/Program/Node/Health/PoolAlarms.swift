@@ -26,10 +26,13 @@ extension Agent {
                     continue
                 }
                 let (cause, remedy) = explain(topology.pools[pool], virtual.address.family, router.path, dead: dead)
+                let subject =
+                    Transit.contains(Prefix(virtual.address))
+                    ? "item \(virtual.id)" : "virtual address \(virtual.address)"
                 alarms.append(
                     Alarm(
                         .pool, about: "\(router.path) \(virtual.id)",
-                        "virtual address \(virtual.address) of router \(router.path) has no member: "
+                        "\(subject) of router \(router.path) has no member: "
                             + "in pool \(pool), \(cause)",
                         remedy: "\(remedy); see selvage member \(pool)"))
             }

@@ -13,12 +13,15 @@ import Wire
 /// Health and connection counts of pool members.
 extension NodeReports {
     func members(of name: String) -> [MemberAnswer] {
-        let topology = agent.withCurrentMembers(replica.state.topology)
+        let stored = replica.state.topology
+        let topology = agent.withCurrentMembers(stored)
         guard let path = DevicePath(name), let pool = topology.pools[path] else { return [] }
         let routers = topology.routers.values.filter { $0.balances(path) }.sorted { $0.path < $1.path }
         return pool.members.map { member in
             MemberAnswer(
                 member: member.value(.api), workload: member.selected?.description,
+                selector: stored.entry(
+                    of: stored.pools[path] ?? pool, selecting: member.selected, servicePort: member.port)?.value(.api),
                 views: routers.map { view(of: member, of: pool, from: $0) })
         }
     }

@@ -16,7 +16,7 @@ function nameOf({ address, workload, port }) {
  * @param {Stored} pool
  * @param {MemberStatus} status
  */
-function row(pool, { member, workload, views }) {
+function row(pool, { member, workload, selector, views }) {
     const isInUse = member.state === "up";
     async function toggle() {
         // A member that a group or an alias selects gets an entry for its port.
@@ -24,6 +24,9 @@ function row(pool, { member, workload, views }) {
         if (workload) Object.assign(entry, { address: undefined, workload: workload.replace(/^[^/]*\//, "") });
         const members = pool.members?.map((one) => nameOf(one) === nameOf(entry) ? entry : one) ?? [];
         if (!members.includes(entry)) members.push(entry);
+        if (selector?.state === entry.state && selector.weight === entry.weight) {
+            members.splice(members.indexOf(entry), 1);
+        }
         await change("pools", pool, { members });
         return `${nameOf(member)} gets ${isInUse ? "no new connections" : "connections again"}.`;
     }
