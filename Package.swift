@@ -250,7 +250,7 @@ let unitTests: [Target] = [
             "Manifest", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire",
         ]),
     tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
-    tests("Simulation", ["Fabric", "FlowTables", "Manifest", "Topology", "Wire"]),
+    tests("Simulation", ["Agent", "Datapath", "Fabric", "FlowState", "FlowTables", "Manifest", "Topology", "Wire"]),
     tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore]),
     tests("TLS", [nioCore, nioEmbedded]),
     tests("Topology", ["Wire"]),

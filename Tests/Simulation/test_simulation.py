@@ -14,6 +14,11 @@ ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_de
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 
 
+def first_seed(model):
+    """Only the full suite searches new seeds of the tracking model."""
+    return by_depth(100, SEED) if model == "tracking" else SEED
+
+
 def simulate(model, *options):
     run(SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
 
@@ -21,23 +26,17 @@ def simulate(model, *options):
 @mark.quick
 @mark.parametrize("model", SHORT_RUNS)
 def test_first_seeds(model):
-    simulate(model, "--from", SEED, "--seeds", SHORT_RUNS[model])
+    simulate(model, "--from", first_seed(model), "--seeds", SHORT_RUNS[model])
 
 
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
-    simulate(model, "--from", SEED + SHORT_RUNS[model], "--seeds", max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
+    simulate(model, "--from", first_seed(model) + SHORT_RUNS[model], "--seeds", max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
 @mark.parametrize("model", MUTANT_RUNS)
 def test_planted_bugs_are_found(model):
     simulate(model, "--mutants", "--seeds", MUTANT_RUNS[model], *by_depth([], ["--search"]))
-
-
-@mark.parametrize("seed", [17984500700885, 17984500701612])
-def test_partly_tracked_handshake(seed):
-    """Only an outdated flow, or a table that no longer tracks, sees a part of the handshake."""
-    simulate("tracking", "--from", seed, "--seeds", 1)
 
 
 def test_flows_of_64_hosts():

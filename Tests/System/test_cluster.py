@@ -20,6 +20,9 @@ def test_on_loopback(script):
 
 @mark.needs("namespaces")
 @scripts(
+    case("Cluster/analysis.py", **by_depth({}, {"TOPOLOGIES": 200})),
+    case("Cluster/balancing.py"),
+    case("Cluster/balancing.py", "churn", name="balancing-churn", **by_depth({}, {"COUNT": 200_000})),
     case("Cluster/blocking.py"),
     case("Cluster/clocks.py"),
     case("Cluster/commands.py"),

@@ -17,3 +17,11 @@ def test_rolling_upgrade(version, tunnel, datapath):
 
 def test_credentials_with_released_commands():
     Script("Cluster/credentials.py").run(*map(released_binary, RELEASES))
+
+
+def test_balanced_connections():
+    Script("Cluster/balancing.py", "upgrade").run(RELEASED=released_binary("0.4.0"))
+
+
+def test_analysis_finds_known_faults():
+    Script("Cluster/analysis.py", "known_faults").run(RELEASED=released_binary("0.4.0"))

@@ -19,6 +19,7 @@ extension SimCommand {
         "keepsMatchAfterRestore": 193,
         "leaksInflight": 1,
         "mistakesOldWrites": 87,
+        "entryHostsConfused": 1,
         "neverCompares": 1,
         "neverEndsTransfer": 4,
         "neverFetches": 1,

@@ -9,6 +9,8 @@ import time
 
 from logs import keep_logs
 
+# Multiplies timeouts, for emulated guests.
+SLOWNESS = int(os.environ.get("SLOWNESS", "1"))
 # Signals that end a node for a fault of its own.
 CRASHES = {signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV, signal.SIGSYS}
 
@@ -33,7 +35,7 @@ class UnixConnection(http.client.HTTPConnection):
 
 
 def wait_for(condition, seconds, what):
-    end, last = time.monotonic() + seconds, None
+    end, last = time.monotonic() + seconds * SLOWNESS, None
     while True:
         try:
             value = condition()

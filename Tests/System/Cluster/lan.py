@@ -10,7 +10,7 @@ import tempfile
 import threading
 
 import hosts
-from cluster import Refused, wait_for
+from cluster import SLOWNESS, Refused, wait_for
 
 ROUTER = {4: "192.0.2.254", 6: "2001:db8:2::fe"}
 FAR = {4: "198.51.100.10", 6: "2001:db8:100::10"}
@@ -67,7 +67,7 @@ def serve(place, name, port, kind=socket.SOCK_STREAM, address="::"):
 
 def connect(place, address, port, kind=socket.SOCK_STREAM, source_port=0):
     client = socket_at(place, socket.AF_INET6 if ":" in address else socket.AF_INET, kind)
-    client.settimeout(1)
+    client.settimeout(SLOWNESS)
     client.bind(("", source_port))
     client.connect((address, port))
     return client
@@ -159,7 +159,7 @@ def play(scene, binary):
         with open(f"{directory}/resolv.conf", "w") as file:
             print(f"nameserver {ROUTER[4]}", file=file)
         subprocess.run(["mount", "--bind", file.name, "/etc/resolv.conf"], check=True)
-        lan = LAN(os.path.abspath(binary), directory)
+        lan = LAN(os.path.abspath(binary), directory, os.environ.get("DATAPATH", "userspace"))
         try:
             scene(lan)
         except BaseException:

@@ -237,8 +237,8 @@ def probes(lan):
     for rule, words in (
         ("ct direction reply ct status snat drop", "egress by eth0"),
         ("meta nfproto ipv6 ct status dnat reject", "published port 81 on eth0 (IPv6)"),
-        ("tcp dport 80 reject with tcp reset", "published port 81"),
-        ("tcp sport 80 drop", "published port 81"),
+        ("tcp dport 81 reject with tcp reset", "published port 81"),
+        ("tcp sport 81 drop", "published port 81"),
     ):
         chain(host, "own", "forward priority 0", rule)
         alarm = lan.alarm("n1", "firewall", words)

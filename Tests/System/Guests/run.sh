@@ -4,6 +4,8 @@
 #   run.sh BINARY encryption [SCENE...]              Tests/System/Encryption, in guests of its own
 #   run.sh BINARY mishaps [SEED...]                  encrypted labs of Tests/System/Mishaps in one guest, with both engines
 #   run.sh BINARY tracking                           Tests/System/Lab/tracking.sh in one guest, whose kernel has conntrack zones
+#   run.sh BINARY balancing [SCENE...]               the same for Tests/System/Cluster/balancing.py
+#   run.sh BINARY bench PART TOOL [EARLIER-BINARY]   a part of Tests/Bench, with instructions as the clock
 set -u
 binary=$(realpath "$1") parts=${2:-traffic doctor neighbors}
 cd "$(dirname "$0")" || exit
@@ -15,9 +17,14 @@ image=$(./image ../../../.build/guests) || exit
 make -C ../../.. BIN="$binary" BUILT=1 DESTDIR="$work/root" install >"$work/install" 2>&1 || { cat "$work/install"; exit 1; }
 install -D -t "$work/root/opt/mishaps" ../Mishaps/*.py
 install -D -t "$work/root/opt/lab" ../Lab/{lib,eventually,verdicts,tracking}.sh ../Lab/tracking.py
+install -D -t "$work/root/opt/cluster" ../Cluster/*.py
+install -D -t "$work/root/opt/bench" ../../Bench/*.py
 tar -cf "$work/cargo" -C "$work/root" . || exit
 if [ "$parts" = encryption ]; then
     REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"
+    exit
+elif [ "$parts" = bench ] || [ "$parts" = balancing ]; then
+    ICOUNT=1 ./boot "$image" "$work/cargo" 1 "./$parts.sh" "${@:3}"
     exit
 elif [ "$parts" = mishaps ] || [ "$parts" = tracking ]; then
     ./boot "$image" "$work/cargo" 1 "./$parts.sh" "${@:3}"

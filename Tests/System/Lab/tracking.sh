@@ -53,7 +53,7 @@ tracks() { [ "$(total 'ports tracked in the datapath')" = "$1" ]; }
 
 up
 ports=8
-[ "${ZONES:-}" != no ] || ports=5
+[ "${ZONES:-}" != no ] || ports=3
 eventually 10 tracks $ports || fail "$(total 'ports tracked in the datapath') ports are tracked, not $ports"
 servers="a/one/server a/one/near a/two/far a/two/member"
 for server in $servers; do
@@ -69,7 +69,8 @@ for address in 10.0.1.12 fd00:1::12 10.0.1.13 10.0.2.14 203.0.113.10; do
     for client in "${clients[@]}"; do wait "$client" || fail "connections to $address fail"; done
     simulated=$(($(total simulated) - before))
     echo "$count connections to $address: $simulated simulations"
-    [ $address = 203.0.113.10 ] || [ $simulated -lt $((count / 2)) ] || fail "they went up to the nodes"
+    # Without zones, a host tracks one port.
+    [[ ${ZONES:-} = no && $address = @(10.0.1.13|203.0.113.10) ]] || [ $simulated -lt $((count / 2)) ] || fail "they went up to the nodes"
 done
 [ ${#loads[@]} = 0 ] || kill "${loads[@]}"
 lacks 'dropped: .*\(filter\|rule\|room\|translation\)' "$selvage" datapath --lab $lab || fail "valid packets were dropped"
@@ -83,7 +84,7 @@ if [ "${TABLE:-}" = own ]; then
     # The machines' own tables get this size, too.
     sysctl -qw net.netfilter.nf_conntrack_max=8192
     does h1 scan 127.0.0.1 127.0.0.1 udp 4200
-    eventually 10 tracks $((ports - 2)) || fail "h1 goes on tracking when its table is half full"
+    eventually 10 tracks $((ports - 1)) || fail "h1 goes on tracking when its table is half full"
     before=$(total simulated)
     quietly does a/one/client many 10.0.1.12 200 || fail "connections fail when the table is half full"
     [ $(($(total simulated) - before)) -ge 200 ] || fail "the host's half of the table was used"

@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import FlowTables
+import Simulation
 import TestSupport
 import Testing
 import Topology
@@ -14,66 +15,116 @@ import Wire
 @Suite struct CollectorTests {
     private let tracker = UserspaceTracker()
     private let state = StateTable()
-    private let bridge = Wire.Tag.bridge(DevicePath(tenant: "t", name: "b"))
+    private let collector: ConnectionCollector
+    private let client = PortPath(device: DevicePath(tenant: "t", name: "b"), name: "a")
     private let start: UInt64 = 10_000_000_000
+    private let second: UInt64 = 1_000_000_000
 
-    private func plan(_ settings: String = "", sharedWith networks: [Prefix]? = nil) throws -> TrackingPlan {
-        let port = "a: { host: h1, interface: tap1, address: 10.0.0.1/24, security: g }"
-        let tenant = "\(settings) securityGroups: { g: {} }, bridges: { b: { ports: { \(port) } } }"
-        let topology = try draw("{ hosts: { h1: { address: 192.0.2.1 } }, tenants: { t: { \(tenant) } } }")
-        return TrackingPlan(topology, bound: topology.ports.keys, sharedWith: networks)
+    init() { collector = ConnectionCollector(tracker, state) { _ in } }
+
+    private func fabric(_ settings: String = "", serverGroup: String = "") throws -> Fabric {
+        let text = """
+            hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
+            tenants:
+              t:
+                \(settings)
+                securityGroups: { shut: {} }
+                bridges:
+                  b: { subnet: 10.0.0.0/24, ports: { a: { host: h1, interface: tap1, mac: "0e:00:00:00:00:01", address: 10.0.0.1/24, security: shut } } }
+                  c: { subnet: 10.0.1.0/24, ports: { s: { host: h2, interface: tap1, mac: "0e:00:00:00:00:02", address: 10.0.1.2/24, security: [\(serverGroup)] } } }
+                routers: { r: { links: [{ bridge: b, address: 10.0.0.254/24 }, { bridge: c }] } }
+            """
+        return Fabric(try draw(text).withClusterKeys, localHost: "h1")
+    }
+
+    private func scope(_ settings: String = "", _ zones: TrackingPlan.Zones = .many) throws -> TrackingScope {
+        TrackingPlan(try fabric(settings), bound: [client], zones).scope(state, isFull: false)
     }
 
     private func tuple(_ port: UInt16) -> ConnectionTuple {
         ConnectionTuple(
-            source: IPAddress(IPv4Address(bits: 0x0a00_0001)), destination: IPAddress(IPv4Address(bits: 0x0a00_0002)),
+            source: IPAddress(IPv4Address(bits: 0x0a00_0001)), destination: IPAddress(IPv4Address(bits: 0x0a00_0102)),
             sourcePort: port, destinationPort: 80, ipProtocol: IPProtocol.tcp)
     }
 
-    private func open(_ ports: Range<UInt16>) throws -> (ConnectionCollector, TrackingZone) {
-        let (plan, collector) = (try plan(), ConnectionCollector(tracker, state) { _ in })
-        let zone = try #require(plan.zones(state).values.first)
-        collector.follow(plan, tracked: Set(plan.zones(state).keys), nil)
+    private func phases(_ ports: UInt16...) -> [ConnectionPhase?] {
+        ports.map { state.life(of: .connection(tuple($0), zone: .bridge(client.device)), now: start)?.phase }
+    }
+
+    @discardableResult
+    private func open(_ ports: Range<UInt16>) throws -> UInt16 {
+        let (fabric, scope) = (try fabric(), try scope())
+        let zone = try #require(scope.zones.values.first)
+        collector.follow(fabric, scope, nil)
+        let others = ["t/c/s", "t/r/b"].compactMap { PortPath($0).flatMap { fabric.topology.ports[$0] } }
+        var label = TrackingLabel(isClient: true, peer: others[0].tunnelKey)
+        (label.clientMAC, label.nextHopMAC) = (MACAddress(bits: 0x0e00_0000_0001), others[1].mac)
         for tuple in ports.map(tuple) {
-            #expect(tracker.begin(tuple, in: zone, now: start))
-            #expect(tracker.follow(tuple.reversed, flags: 0x12, in: zone, now: start))
-            #expect(tracker.follow(tuple, flags: 0x10, in: zone, now: start))
+            tracker.add(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: start), now: start)
         }
-        return (collector, zone)
+        return zone
+    }
+
+    private func send(_ flags: UInt16, from port: UInt16, in zone: UInt16, after time: UInt64) {
+        var key = FlowKey(tuple(port), from: .zero, to: .zero)
+        key.tcpFlags = flags
+        _ = tracker.apply(.follow(zone: zone), to: &key, now: start + time)
     }
 
     @Test func `only a connection that lasts gets a row, which ends with it`() throws {
-        let (collector, zone) = try open(1..<3)
+        let zone = try open(1..<3)
         collector.step(now: start)
-        _ = tracker.follow(tuple(1), flags: TCPFlags.rst, in: zone, now: start)
+        send(TCPFlags.rst, from: 1, in: zone, after: 0)
         collector.step(now: start + ConnectionCollector.stepInterval)
-        #expect([1, 2].map { state.life(of: tuple($0), zone: bridge, now: start)?.phase } == [nil, .open])
-        _ = tracker.follow(tuple(2), flags: TCPFlags.rst, in: zone, now: start + 500_000_000)
-        collector.step(now: start + 1_000_000_000)
-        #expect(state.life(of: tuple(2), zone: bridge, now: start)?.phase == .closed)
+        #expect(phases(1, 2) == [nil, .open])
+        send(TCPFlags.rst, from: 2, in: zone, after: second / 2)
+        collector.step(now: start + second)
+        #expect(phases(2) == [.closed])
     }
 
-    @Test func `connections over a port's limit are removed, also if another host told of them first`() throws {
+    @Test func `a reset between sweeps closes the row, and a flushed table doesn't`() throws {
+        let zone = try open(1..<3)
+        collector.collectAll(now: start)
+        send(TCPFlags.rst, from: 1, in: zone, after: 70 * second)
+        collector.step(now: start + 80 * second)
+        tracker.sweep(.all, now: start, tracker.remove)
+        collector.step(now: start + 120 * second)
+        #expect(phases(1, 2) == [.closing, .open])
+    }
+
+    @Test func `a firewall that is added later applies to open connections`() throws {
+        let zone = try open(1..<2)
+        collector.collectAll(now: start)
+        #expect(tracker.occupancy.count == 1)
+        collector.follow(try fabric(serverGroup: "shut"), try scope(), nil)
+        send(TCPFlags.ack, from: 1, in: zone, after: 2 * second)
+        collector.collectAll(now: start + 2 * second)
+        #expect(tracker.occupancy.count == 0)
+    }
+
+    @Test func `a zone is emptied into rows before another port gets it`() throws {
+        let zone = try open(1..<2)
+        collector.step(now: start)
+        var scope = try scope()
+        (scope.ports, scope.zones) = ([zone: .host("other")], [.host("other"): zone])
+        collector.follow(try fabric(), scope, nil)
+        #expect(tracker.occupancy.count == 0 && phases(1) == [.open])
+    }
+
+    @Test func `connections over a port's limit are removed`() throws {
         state.set(
             connections: [.tenant("t"): ConnectionBounds(perPort: 10, perTenant: 99)], translations: [:], lifetimes: [:]
         )
-        let (collector, _) = try open(0..<16)
-        var entries = NewLogEntries()
-        _ = state.adopt(tuple(0), zone: bridge, phase: .open, used: start, owner: nil, newEntries: &entries)
+        try open(1..<17)
         collector.collectAll(now: start)
         #expect(tracker.occupancy.count == 10)
-        #expect(try plan().zones(state).isEmpty)
+        #expect(try scope().openingPorts.isEmpty)
     }
 
     @Test func `own lifetimes, low limits and the host's addresses in a table without zones keep rows`() throws {
-        #expect(try plan("lifetimes: { tcpClosing: 2 },").zones(state).isEmpty)
-        #expect(try plan("limits: { connectionsPerPort: 100 },").zones(state).isEmpty)
-        #expect(try plan(sharedWith: [Prefix(tuple(1).source, length: 8)]).zones(state).isEmpty)
-        #expect(try plan(sharedWith: []).zones(state).values.map(\.slot) == [0])
-    }
-
-    @Test func `a million missed connections don't deepen the stack`() {
-        state.onMissingConnection { _, _ in false }
-        #expect((0..<1_000_000).allSatisfy { _ in state.connection(tuple(1), zone: bridge, flags: 0x10) == nil })
+        #expect(try scope("lifetimes: { tcpClosing: 2 }").zones.isEmpty)
+        #expect(try scope("limits: { connectionsPerPort: 100 }").zones.isEmpty)
+        #expect(try scope("", .shared(hostNetworks: [Prefix(tuple(1).source, length: 8)])).zones.isEmpty)
+        #expect(try Array(scope("", .shared(hostNetworks: [])).zones.values) == [0])
     }
 }

@@ -4,106 +4,171 @@ import Linux
 import Testing
 import Wire
 
-/// The table of connections, of every engine. Port 0 has the client and port 1 the server.
+/// The connection table of every datapath. Port 0 has the client and its zone, and port 1 the server.
 extension ConformanceTests {
-    private struct Talk {
+    private struct Conversation {
         let bench: Bench
         let tracker: any ConnectionTracker
-        let zone: TrackingZone
-        let tuple: ConnectionTuple
+        let zone: UInt16
+        /// Requests as the client sends them, and as the server gets them.
+        var tuple: ConnectionTuple
+        var translated: ConnectionTuple
+        var label = TrackingLabel(isClient: true, peer: 0xabcde)
 
-        var phase: TrackingPhase? { tracker.find(tuple.reversed, in: zone, now: monotonicNanoseconds())?.phase }
+        init(_ bench: Bench, _ network: String, _ ipProtocol: UInt8) throws {
+            self.bench = bench
+            tracker = try #require(bench.datapath.tracker)
+            zone = tracker.hasZones ? 0x8011 : 0
+            tuple = ConnectionTuple(
+                source: try #require(IPAddress(network + "1")), destination: try #require(IPAddress(network + "9")),
+                sourcePort: 40_000, destinationPort: 80, ipProtocol: ipProtocol)
+            translated = tuple
+            (translated.destination, translated.destinationPort) = (try #require(IPAddress(network + "2")), 8080)
+            label.target = TrackingLabel.hash(ofTarget: translated.destination, port: 8080)
+            (label.clientMAC, label.nextHopMAC) = (MACAddress(bits: 0x0e0a), MACAddress(bits: 0x0e0b))
+            install(at: 0, nil, nil, [.track(.lookUp(TrackingPass(.sent, zone: zone)))])
+            install(at: 1, nil, nil, [.track(.lookUp(TrackingPass(.reply, zone: zone)))])
+            install(at: 0, .sent, TrackingMatch(label, isReply: false), commit)
+            install(at: 1, .reply, TrackingMatch(label, isReply: true), [.output(bench.numbers[0])])
+        }
 
-        func frame(_ flags: UInt8, isReturn: Bool = false, _ sequence: UInt32 = 0, _ seen: UInt32 = 0) -> [UInt8] {
-            let tuple = isReturn ? tuple.reversed : tuple
+        var entry: DatapathConnection? { tracker.find(translated.reversed, in: zone, now: monotonicNanoseconds()) }
+
+        private var commit: [Action] {
+            var commit = TrackingCommit(zone: zone, label, for: parse(frame(tuple)))
+            commit.nat = .destination(translated.destination, port: translated.destinationPort)
+            return [.track(.commit(commit)), .output(bench.numbers[1])]
+        }
+
+        func allowNew() { install(at: 0, .sent, nil, commit) }
+
+        func install(at port: Int, _ pass: TrackingPass.Kind?, _ match: TrackingMatch?, _ actions: [Action]) {
+            var (key, mask) = (parse(frame(tuple)), FlowMask())
+            key.inPort = bench.numbers[port].value
+            for field in [FlowField.inPort, .recirculationID, .etherType, .ipProtocol] { mask.include(field) }
+            if let pass {
+                key.recirculationID = TrackingPass(pass, zone: zone).id
+                key.trackingMatch = match
+                for field in [FlowField.trackedState, .trackedPeer, .trackedTarget, .trackedNextHop] {
+                    mask.include(field)
+                }
+            }
+            bench.install(Flow(key: key, mask: mask, actions: actions))
+        }
+
+        func frame(_ tuple: ConnectionTuple, _ flags: UInt8 = 0x10, _ sequence: UInt32 = 0, _ seen: UInt32 = 0)
+            -> [UInt8]
+        {
+            if tuple.ipProtocol == IPProtocol.udp {
+                return Frame.udp(
+                    etherSource: label.clientMAC, etherDestination: label.nextHopMAC, source: tuple.source,
+                    destination: tuple.destination,
+                    sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort,
+                    data: [UInt8](repeating: 7, count: 20))
+            }
             return Frame.tcp(
-                etherSource: MACAddress(bits: 0x0e0a), etherDestination: MACAddress(bits: 0x0e0b), source: tuple.source,
+                etherSource: label.clientMAC, etherDestination: label.nextHopMAC, source: tuple.source,
                 destination: tuple.destination, sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort,
                 sequence: sequence, acknowledgement: seen, flags: flags)
         }
 
-        func passes(_ flags: UInt8, isReturn: Bool = false, _ sequence: UInt32 = 0, _ seen: UInt32 = 0) throws {
-            let sent = frame(flags, isReturn: isReturn, sequence, seen)
-            try bench.send(sent, into: isReturn ? 1 : 0)
-            #expect(try bench.receive(from: isReturn ? 0 : 1) == sent)
+        func passes(_ flags: UInt8, isReply: Bool = false, _ sequence: UInt32 = 0, _ seen: UInt32 = 0) throws {
+            try bench.send(frame(isReply ? translated.reversed : tuple, flags, sequence, seen), into: isReply ? 1 : 0)
+            let received = try bench.receive(from: isReply ? 0 : 1)
+            #expect(received == frame(isReply ? tuple.reversed : translated, flags, sequence, seen))
         }
 
-        func isUnknown(_ frame: [UInt8], at port: Int) throws -> Bool {
-            try bench.send(frame, into: port)
-            return try bench.upcall().key.foundZone == 0
-        }
-
-        /// Installs the flows of a port.
-        func track(_ port: Int, in zone: TrackingZone) {
-            func install(_ flags: UInt8, under bits: UInt16, found: UInt32?, _ actions: [Action]) {
-                var key = parse(frame(flags))
-                (key.inPort, key.foundZone) = (bench.numbers[port].value, found)
-                var mask = FlowMask()
-                for field in [FlowField.inPort, .recirculationID, .etherType, .ipProtocol] { mask.include(field) }
-                mask.bits.tcpFlags = bits
-                bench.install(Flow(key: key, mask: mask, actions: actions))
-            }
-            let output = Action.output(bench.numbers[port == 0 ? 1 : 0])
-            install(0x02, under: 0x12, found: nil, [.track(.begin, zone, tuple.family), output])
-            install(0x10, under: 0x10, found: nil, [.track(.lookUp, zone, tuple.family)])
-            install(0x10, under: 0x10, found: zone.id, [output])
+        func isUnknownReply(at port: Int) throws -> Bool {
+            try bench.send(frame(translated.reversed, 0x10, 51, 11), into: port)
+            let key = try bench.upcall().key
+            return key.trackingPass?.kind == .reply && key.trackingMatch == nil && key.tuple == translated.reversed
         }
     }
 
-    private func talk(_ bench: Bench, _ network: String) throws -> Talk {
-        let tracker = try #require(bench.datapath.tracker)
-        let tuple = ConnectionTuple(
-            source: try #require(IPAddress(network + "1")), destination: try #require(IPAddress(network + "2")),
-            sourcePort: 40_000, destinationPort: 80, ipProtocol: IPProtocol.tcp)
-        let zone = TrackingZone(id: 17, slot: tracker.hasZones ? 0x8011 : 0)
-        let talk = Talk(bench: bench, tracker: tracker, zone: zone, tuple: tuple)
-        for port in 0...1 { talk.track(port, in: zone) }
-        return talk
+    private func withEachProtocol(
+        _ kind: DatapathKind, _ network: String, _ body: @escaping @Sendable (Conversation) throws -> Void
+    ) throws {
+        for ipProtocol in [IPProtocol.tcp, IPProtocol.udp] {
+            try Bench.run(kind) { try body(Conversation($0, network, ipProtocol)) }
+        }
     }
 
     @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
-    func `a tracked connection goes through its phases, and its ports can be used again`(
+    func `a translated connection goes through its phases, and its ports can be used again`(
         _ kind: DatapathKind, _ network: String
     ) throws {
         try Bench.run(kind) { bench in
-            let talk = try talk(bench, network)
-            let script: [(flags: UInt8, isReturn: Bool, sequence: UInt32, seen: UInt32, phase: TrackingPhase)] = [
+            let talk = try Conversation(bench, network, IPProtocol.tcp)
+            talk.allowNew()
+            let script: [(flags: UInt8, isReply: Bool, sequence: UInt32, seen: UInt32, phase: TrackingPhase)] = [
                 (0x02, false, 10, 0, .synSent), (0x12, true, 50, 11, .synReceived), (0x10, false, 11, 51, .open),
                 (0x11, true, 51, 11, .closing), (0x11, false, 11, 52, .closing), (0x10, true, 52, 12, .closed),
                 (0x02, false, 900, 0, .synSent), (0x14, true, 0, 901, .reset),
             ]
             for step in script {
-                try talk.passes(step.flags, isReturn: step.isReturn, step.sequence, step.seen)
-                // The kernel forgets at once what was reset before any answer.
-                #expect(talk.phase ?? .reset == step.phase)
+                try talk.passes(step.flags, isReply: step.isReply, step.sequence, step.seen)
+                // The kernel forgets at once what was reset before any reply.
+                #expect(talk.entry?.phase ?? .reset == step.phase)
             }
         }
     }
 
     @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
-    func `segments are unknown before the SYN, in another zone, and after the connection was removed`(
+    func `replies are unknown before the request, in another zone, and after removal`(
         _ kind: DatapathKind, _ network: String
     ) throws {
-        try Bench.run(kind) { bench in
-            let talk = try talk(bench, network)
-            let answer = talk.frame(0x10, isReturn: true, 51, 11)
-            #expect(try talk.isUnknown(answer, at: 1))
+        try withEachProtocol(kind, network) { talk in
+            talk.allowNew()
+            #expect(try talk.isUnknownReply(at: 1))
             try talk.passes(0x02, 10)
-            #expect(try talk.isUnknown(talk.frame(0x10, 11, 51), at: 0), "the answer hasn't passed")
-            try talk.passes(0x12, isReturn: true, 50, 11)
-            talk.track(2, in: TrackingZone(id: 18, slot: talk.tracker.hasZones ? 0x8012 : 0))
-            try bench.send(answer, into: 2)
-            #expect(try bench.upcall().key.foundZone != 18)
+            try talk.passes(0x12, isReply: true, 50, 11)
+            if talk.tracker.hasZones {
+                talk.install(at: 2, nil, nil, [.track(.lookUp(TrackingPass(.reply, zone: talk.zone + 1)))])
+                #expect(try talk.isUnknownReply(at: 2))
+            }
             var all: [DatapathConnection] = []
-            let now = monotonicNanoseconds()
-            try talk.tracker.sweep(now: now) { all.append($0) }
-            #expect(all.map(\.tuple) == [talk.tuple] && all.map(\.zone) == [talk.zone])
+            try talk.tracker.sweep(.active, now: monotonicNanoseconds()) { all.append($0) }
+            #expect(
+                all.map(\.tuple) == [talk.tuple] && all.map(\.translated) == [talk.translated]
+                    && all.map(\.label) == [talk.label])
             try wait("it to age by Selvage's timeouts, not the host's") {
                 let now = monotonicNanoseconds()
-                return talk.tracker.find(talk.tuple, in: talk.zone, now: now).map { $0.used < now } == true
+                return talk.tracker.find(talk.tuple, in: talk.zone, now: now).map {
+                    (now - 5_000_000_000..<now).contains($0.used)
+                } == true
             }
             all.forEach(talk.tracker.remove)
-            #expect(try talk.isUnknown(answer, at: 1))
+            #expect(try talk.isUnknownReply(at: 1))
+        }
+    }
+
+    @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
+    func `a loaded entry continues a connection, with its source port`(_ kind: DatapathKind, _ network: String) throws {
+        try withEachProtocol(kind, network) { talk in
+            var talk = talk
+            talk.translated.sourcePort = 2000
+            let now = monotonicNanoseconds()
+            let entry = DatapathConnection(
+                zone: talk.zone, talk.tuple, translated: talk.translated, talk.label, used: now)
+            #expect([1, 2].map { _ in talk.tracker.add(entry, now: now) } == [true, false])
+            try talk.passes(0x10, isReply: true, 5_000_000, 70_000)
+            try talk.passes(0x10, 70_000, 5_000_000)
+        }
+    }
+
+    @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
+    func `two connections from one source port to one server stay apart`(_ kind: DatapathKind, _ network: String) throws
+    {
+        try withEachProtocol(kind, network) { first in
+            first.allowNew()
+            try first.passes(0x02, 10)
+            var second = first
+            second.tuple.destinationPort = 81
+            try first.bench.send(second.frame(second.tuple, 0x02, 10), into: 0)
+            let received: [UInt8]? = try first.bench.receive(from: 1)
+            second.translated.sourcePort = parse(received ?? []).sourcePort
+            #expect(second.translated != first.translated)
+            for talk in [first, second] { try talk.passes(0x12, isReply: true, 50, 11) }
         }
     }
 }

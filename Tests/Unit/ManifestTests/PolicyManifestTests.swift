@@ -247,7 +247,7 @@ import Wire
             """)
         for part in [
             "pool t/a: algorithm is \"random\"", "pool t/b: persistence is \"0\"", "\"nobody\" is not an address",
-            "pool t/d member 1: address is missing", "weight is \"257\"", "state is \"off\"", "did you mean members?",
+            "pool t/d member 1: names no server", "weight is \"257\"", "state is \"off\"", "did you mean members?",
             "t/gw virtual address one: address is missing", "two: port is missing", "three: pool is missing",
             "four: port is \"http\"",
         ] { #expect(read.contains(part), "no word of \(part) in \(read)") }

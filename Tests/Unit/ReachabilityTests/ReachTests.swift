@@ -134,7 +134,7 @@ import Wire
                 routers: { r: { links: [{ bridge: b }], outside: hosts, publish: [{ port: 8080, to: b/one, target: 80 }, { port: 443, pool: p }] } }
             """)
         let inward = ReachAnswer(from: .outside, to: .anything, in: topology).items
-        #expect(inward.map { $0.to.names + $0.services } == [["t/b/one", "tcp 80"], ["t/b/two", "tcp 443"]])
+        #expect(inward.map { $0.to.names + $0.services } == [["t/b/one", "tcp 8080"], ["t/b/two", "tcp 443"]])
         let outward = ReachAnswer(from: .anything, to: .outside, in: topology).items
         #expect(outward.map(\.services) == [["icmp", "tcp", "udp", "sctp"]] && outward.first?.from.count == 3)
     }

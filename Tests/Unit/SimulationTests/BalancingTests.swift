@@ -311,17 +311,20 @@ import Wire
         #expect(!past.verdict.mask.includes(.sourcePort) && !past.verdict.mask.includes(.destinationPort))
     }
 
-    @Test func `which members take connections no flow depends on; where members are, their router's do`() throws {
+    @Test func `flows that choose members depend on the pool, and all flows of its router on the members' addresses`()
+        throws
+    {
         let old = try draw(drawing(members(2, "round-robin")))
         func tags(_ pool: String) throws -> Set<Wire.Tag> {
             let new = try draw(drawing(pool))
             return TopologyDifference(from: old, to: new).tags(from: old, to: new)
         }
-        #expect(try tags(members(2, "round-robin", weights: [3, 0])).isEmpty)
-        #expect(try tags(members(2, "maglev")).isEmpty)
+        let pool = Wire.Tag.pool(Array(old.pools.keys)[0])
+        #expect(try tags(members(2, "round-robin", weights: [3, 0])) == [pool])
+        #expect(try tags(members(2, "maglev")) == [pool])
         let router = Wire.Tag.router(DevicePath(tenant: "t", name: "gw"))
-        #expect(try tags(members(3, "round-robin")) == [router])
-        #expect(try tags(members(1, "round-robin")) == [router])
+        #expect(try tags(members(3, "round-robin")) == [pool, router])
+        #expect(try tags(members(1, "round-robin")) == [pool, router])
     }
 
     @Test func `a pool that changes is chosen from as it is by a fabric that is patched`() throws {

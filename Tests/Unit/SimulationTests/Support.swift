@@ -218,7 +218,8 @@ final class TableState: FlowStateView {
             let outcome = translations.withLock {
                 $0.note(use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, now: 1)
             }
-            guard outcome == .new, let balance = use.balance else { return }
+            if outcome == .new, let balance = use.balance { learn(.balance(balance)) }
+        case .balance(let balance):
             turns.withLock { $0[balance.pool, default: 0] += 1 }
             if balance.seconds > 0 {
                 members.withLock { $0[.neighbor(balance.client, port: balance.pool)] = balance.member }

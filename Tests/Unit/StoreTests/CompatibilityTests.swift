@@ -212,6 +212,22 @@ import Wire
         ]
     }
 
+    /// Default security groups, and a pool that follows workloads.
+    private static var commandsOfFormat11: [Transaction] {
+        let node = NodeRecord(
+            id: NodeID(1), name: "n1", role: .voter, peerAddress: "192.0.2.1:7420", apiAddress: "192.0.2.1:7421",
+            version: "0.5.0", format: 11)
+        let path = DevicePath(tenant: "selecting", name: "web")
+        var (bridge, pool) = (Bridge(path: path), Pool(path: path))
+        (bridge.security, pool.locality, pool.members) = (["web"], .prefer, [.blank, .blank, .blank])
+        (pool.members[0].workload, pool.members[1].alias, pool.members[2].group) = ("web/vm", "api", "web")
+        let objects = [TopologyObject(SecurityGroup(path: path)), TopologyObject(bridge), TopologyObject(pool)]
+        return [
+            Transaction(time: 2200, operations: [.putNode(node), .setFormat(11)]),
+            Transaction(time: 2200, operations: objects.map { .put($0) }),
+        ]
+    }
+
     private static func entries(_ version: Int) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -225,6 +241,7 @@ import Wire
         let formats = [
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
+            (11, commandsOfFormat11),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -264,7 +281,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -288,7 +305,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11]) func `this version still writes what earlier ones wrote`(
         _ version: Int
     )
         throws

@@ -14,6 +14,17 @@ package func draw(_ text: String, isHeard: Bool = true) throws -> Topology {
     return topology
 }
 
+extension Topology {
+    /// The topology with small tunnel keys, as a cluster assigns them. Those from names leave no bits for tracked connections.
+    package var withClusterKeys: Topology {
+        var topology = self
+        for (number, key) in zip(TunnelKeys.first..., keys.sorted()) where self[key]?.assignedKey != 0 {
+            topology[key]?.assignedKey = number
+        }
+        return topology
+    }
+}
+
 /// Drawings that several tests use. Host h1 is where packets come in.
 package enum Drawings {
     /// One bridge over two hosts, IPv4 and IPv6.

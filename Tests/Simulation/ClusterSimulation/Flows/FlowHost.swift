@@ -27,6 +27,7 @@ final class FlowNode {
     let table: StateTable
     let replication: FlowReplication
     let thread: PacketThread
+    let collector: ConnectionCollector
     let notes: Notes
     /// When it was started.
     let began: UInt64
@@ -53,10 +54,13 @@ final class FlowNode {
             onCompare: { peer in notes.toCompare.withLock { $0.append(peer) } },
             onPending: { notes.isPending.withLock { $0 = true } })
         let others = peers.filter { $0.value != host.id }
+        collector = ConnectionCollector(host.datapath.tracker, table) { message in
+            notes.messages.withLock { $0.append(message) }
+        }
         thread = PacketThread(
             index: 0, epoch: FlowNode.epoch(host, topology, replication, others), state: table,
             installsStanding: true, sharesFlows: true, clock: clock,
-            broadcast: { message in notes.messages.withLock { $0.append(message) } })
+            broadcast: { message in notes.messages.withLock { $0.append(message) } }, collector: collector)
         replication.setPeers(Set(others.values))
         membership = Membership(own: host.id, epoch: UInt64(host.life), seed: seed)
         membership.setMembers(Dictionary(uniqueKeysWithValues: peers.values.map { ($0, 1) }), now: clock())
@@ -64,9 +68,9 @@ final class FlowNode {
 
     static func epoch(
         _ host: FlowHost, _ topology: Topology, _ replication: FlowReplication, _ others: [String: PeerID],
-        tracking: TrackingScope = TrackingScope()
+        tracking: TrackingScope = TrackingScope(), fabric: Fabric? = nil
     ) -> Epoch {
-        let fabric = Fabric(topology, localHost: host.name)
+        let fabric = fabric ?? Fabric(topology, localHost: host.name)
         let bound = fabric.localPorts.map { fabric.path($0) }
         return Epoch(
             fabric: fabric,

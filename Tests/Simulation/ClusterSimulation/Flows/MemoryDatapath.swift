@@ -14,6 +14,7 @@ final class MemoryDatapath: DatapathThread {
     static let tunnelPort: UInt32 = 1000
     var handler: (any UpcallHandler)?
     var now: UInt64 = 0
+    private(set) var upcalls = 0
     private(set) var tracker = UserspaceTracker(seed: 1)
     /// What leaves by an exterior port, and by the tunnel.
     var onOutput: (_ port: UInt32, _ frame: [UInt8]) -> Void = { _, _ in }
@@ -51,17 +52,20 @@ final class MemoryDatapath: DatapathThread {
     }
 
     /// A frame comes in by a port.
-    func process(_ frame: [UInt8], port: UInt32, tunnel: TunnelHeader? = nil, foundZone: UInt32? = nil) {
-        var frame = frame
+    func process(_ frame: [UInt8], port: UInt32, tunnel: TunnelHeader? = nil) {
         var layout = PacketLayout()
         var key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
         key.inPort = port
-        key.foundZone = foundZone
         if let tunnel {
             key.tunnelID = UInt64(tunnel.id)
             key.tunnelSourceWords = (tunnel.source.high, tunnel.source.low)
             key.tunnelDestinationWords = (tunnel.destination.high, tunnel.destination.low)
         }
+        process(frame, key, layout)
+    }
+
+    private func process(_ frame: [UInt8], _ key: FlowKey, _ layout: PacketLayout) {
+        var frame = frame
         if let at = entries.firstIndex(where: { $0.flow.mask.apply(key) == $0.flow.key }) {
             entries[at].statistics.packets += 1
             entries[at].statistics.bytes += UInt64(frame.count)
@@ -71,6 +75,7 @@ final class MemoryDatapath: DatapathThread {
         }
         // A node that does not run answers no upcall.
         guard let handler else { return }
+        upcalls += 1
         frame.withUnsafeMutableBytes { bytes in
             let length = layer3Length(layout, frameLength: bytes.count, offload: Offload())
             handler.upcall(
@@ -84,7 +89,7 @@ final class MemoryDatapath: DatapathThread {
         var tunnel: TunnelHeader?
         for action in actions {
             var layout = PacketLayout()
-            let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+            var key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
             switch action {
             case .output(let port):
                 if port.value != MemoryDatapath.tunnelPort {
@@ -103,17 +108,20 @@ final class MemoryDatapath: DatapathThread {
                 mask.etherDestination = MACAddress(bits: destinationMask)
                 rewrite(&frame, layout) { $0.setEthernet(value, mask) }
             case .setIPv4(let value, let mask): rewrite(&frame, layout) { $0.setIPv4(value.key, mask.key) }
-            case .setPorts(_, let source, let sourceMask, let destination, let destinationMask):
+            case .setPorts(let ipProtocol, let source, let sourceMask, let destination, let destinationMask):
                 var (value, mask) = (FlowKey(), FlowKey())
                 (value.sourcePort, value.destinationPort) = (source, destination)
                 (mask.sourcePort, mask.destinationPort) = (sourceMask, destinationMask)
-                (value.ipProtocol, mask.ipProtocol) = (IPProtocol.tcp, 0xff)
-                rewrite(&frame, layout) { $0.setPorts(value, mask, ipProtocol: IPProtocol.tcp) }
+                (value.ipProtocol, mask.ipProtocol) = (ipProtocol, 0xff)
+                rewrite(&frame, layout) { $0.setPorts(value, mask, ipProtocol: ipProtocol) }
             case .setIPv6(let value, let mask): rewrite(&frame, layout) { $0.setIPv6(value.key, mask.key) }
-            case .track(.begin, let zone, _): guard tracker.begin(key.tuple, in: zone, now: now) else { return }
-            case .track(let step, let zone, _):
-                let isFound = tracker.follow(key.tuple, flags: key.tcpFlags, in: zone, now: now)
-                if step == .lookUp { process(frame, port: packet.key.inPort, foundZone: isFound ? zone.id : 0) }
+            case .track(let step):
+                key.inPort = packet.key.inPort
+                guard let tuple = tracker.apply(step, to: &key, now: now) else { return }
+                rewrite(&frame, layout) { $0.setTuple(tuple) }
+                (key.ipSource, key.sourcePort) = (tuple.source, tuple.sourcePort)
+                (key.ipDestination, key.destinationPort) = (tuple.destination, tuple.destinationPort)
+                if case .lookUp = step { process(frame, key, layout) }
             case .pushVLAN, .popVLAN, .truncate, .userspace:
                 preconditionFailure("no drawing here needs \(action)")
             }

@@ -12,31 +12,31 @@ import Wire
 
 /// Three hosts whose datapaths track connections, on a network that loses nothing and takes no time.
 final class TrackingCluster {
+    typealias Arrival = (port: PortPath, tuple: ConnectionTuple)
+
     private(set) var topology: Topology
     let hosts: [FlowHost]
-    /// Hosts whose datapath tracks nothing, as when its table is full.
-    var untracked: Set<Int> = []
+    /// Hosts whose datapath takes no new entries.
+    var full: Set<Int> = []
+    /// Milliseconds before each packet.
+    var packetGap: UInt64 = 2
     private let bug: TrackingWorld.Bug?
     private let clock = FlowWorld.Clock()
-    private var collectors: [Int: ConnectionCollector] = [:]
-    private var homes = AddressHomes()
     private var inTunnels: [(header: TunnelHeader, frame: [UInt8])] = []
-    private var receivers: [PortPath] = []
+    private var receivers: [Arrival] = []
+    private var scopes: [Int: TrackingScope] = [:]
     private var nextTick: UInt64 = 0
     var now: UInt64 { clock.now }
 
     init(_ topology: Topology, bug: TrackingWorld.Bug?) {
         (self.topology, self.bug) = (topology, bug)
-        hosts = (1...3).map { FlowHost($0, topology) }
-        var counted = topology
-        if bug == .duplicatesIgnored {
-            for path in topology.ports.keys where path.name == "decoy" { counted.ports[path] = nil }
-        }
-        _ = homes.update(TopologyDifference(from: Topology(), to: counted))
+        hosts = (1...3).map { FlowHost($0, Self.derive(topology, on: "h\($0)")) }
         for host in hosts {
             host.datapath.onTunnel = { [unowned self] in inTunnels.append(($0, $1)) }
-            host.datapath.onOutput = { [unowned self, unowned host] port, _ in
-                if let path = host.path(port) { receivers.append(path) }
+            host.datapath.onOutput = { [unowned self, unowned host] port, frame in
+                var layout = PacketLayout()
+                let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+                if let path = host.path(port), key.isTrackable { receivers.append((path, key.tuple)) }
             }
             start(host)
         }
@@ -45,9 +45,16 @@ final class TrackingCluster {
 
     deinit { for host in hosts { host.node?.table.onMissingConnection(nil) } }
 
+    private static func derive(_ topology: Topology, on host: String) -> Topology {
+        topology.withOutside(on: host).withEntryAddresses(on: host) { _ in [] }
+    }
+
+    var upcalls: Int { hosts.reduce(0) { $0 + $1.datapath.upcalls } }
+
     /// Returns the ports that the frame leaves by.
-    func send(_ frame: [UInt8], from path: PortPath) -> [PortPath] {
-        wait(milliseconds: 2)
+    func send(_ frame: [UInt8], from path: PortPath) -> [Arrival] {
+        wait(milliseconds: packetGap)
+        receivers = []
         for host in hosts where host.isBound(path) { host.datapath.process(frame, port: host.portNumber(path)) }
         settle()
         return exchange(&receivers, with: [])
@@ -61,7 +68,7 @@ final class TrackingCluster {
             guard now >= nextTick else { continue }
             nextTick = now + ConnectionCollector.stepInterval
             for host in hosts {
-                if bug != .neverSweeps { collectors[host.number]?.step(now: now) }
+                if bug != .neverSweeps { host.node?.collector.step(now: now) }
                 host.node?.thread.wake(host.datapath)
                 _ = host.node?.replication.step(now: now)
             }
@@ -86,16 +93,16 @@ final class TrackingCluster {
     }
 
     func change(_ edit: (inout Topology) -> Void) {
-        let old = topology
         edit(&topology)
-        let difference = TopologyDifference(from: old, to: topology)
-        let tags = difference.tags(from: old, to: topology).union(homes.update(difference))
-        let before = Fabric(old, localHost: "h1")
         for host in hosts {
             guard let node = host.node else { continue }
-            publish(host, changed: tags)
-            let endings = before.endings(by: difference, to: topology, node.table)
-            collectors[host.number]?.end(bug == .endingsIgnored ? [] : endings, homes: homes, now: now)
+            let before = Fabric(host.topology, localHost: host.name)
+            host.topology = Self.derive(topology, on: host.name)
+            let difference = TopologyDifference(from: before.topology, to: host.topology)
+            publish(host, changed: difference.tags(from: before.topology, to: host.topology))
+            let endings = before.endings(by: difference, to: host.topology, node.table)
+            if !difference.pools.isEmpty { node.collector.requestReview() }
+            node.collector.end(bug == .endingsIgnored ? [] : endings, in: before, now: now)
             node.thread.post(.invalidate(node.table.end(endings, now: now)))
             node.thread.wake(host.datapath)
         }
@@ -103,8 +110,8 @@ final class TrackingCluster {
     }
 
     func switchTracking(of host: FlowHost) {
-        untracked.formSymmetricDifference([host.number])
-        publish(host, changed: Set(topology.ports.keys.map(Tag.port)))
+        full.formSymmetricDifference([host.number])
+        publish(host, changed: [])
     }
 
     /// The kernel engine's node is killed, and its datapath stays. The userspace engine's stops, and its datapath ends.
@@ -113,7 +120,7 @@ final class TrackingCluster {
         if kind == .userspace {
             host.node?.thread.post(.reportUse(nil))
             host.node?.thread.wake(host.datapath)
-            if bug != .stopsWithoutSweep { collectors[host.number]?.collectAll(now: now) }
+            if bug != .stopsWithoutSweep { host.node?.collector.collectAll(isLast: true, now: now) }
             host.datapath.removeAll()
         }
         table.onMissingConnection(nil)
@@ -137,19 +144,16 @@ final class TrackingCluster {
     private func start(_ host: FlowHost, journal: [UInt8] = []) {
         host.life += 1
         let node = FlowNode(
-            host, topology: topology, peers: peers, clock: { [clock] in clock.now }, wall: host.wall, seed: 1,
+            host, topology: host.topology, peers: peers, clock: { [clock] in clock.now }, wall: host.wall, seed: 1,
             lifetimes: [:])
         (host.node, host.datapath.handler) = (node, node.thread)
         var news: Set<Tag> = []
         try? node.table.merge(journal, now: now, &news)
         node.replication.setCaughtUp()
-        let collector = ConnectionCollector(host.datapath.tracker, node.table) { [notes = node.notes] tags in
-            notes.messages.withLock { $0.append(.invalidate(tags)) }
-        }
-        collectors[host.number] = collector
-        collector.end([], homes: homes, now: now)
         if bug != .neverFetches {
-            node.table.onMissingConnection { [clock] in collector.fetch($0, $1, now: clock.now) }
+            node.table.onMissingConnection { [clock, collector = node.collector] in
+                collector.fetch($0, $1, now: clock.now)
+            }
         }
         let inherited = host.datapath.inherited
         publish(host, changed: [])
@@ -161,15 +165,17 @@ final class TrackingCluster {
 
     private func publish(_ host: FlowHost, changed: Set<Tag>) {
         guard let node = host.node else { return }
-        host.topology = topology
-        let plan = TrackingPlan(topology, bound: topology.ports.keys.filter(host.isBound))
-        var scope = TrackingScope()
-        (scope.isAllowed, scope.homes) = (true, homes)
-        if !untracked.contains(host.number) { scope.zones = plan.zones(node.table) }
-        collectors[host.number]?.follow(plan, tracked: Set(scope.zones.keys), node.replication)
+        let fabric = Fabric(host.topology, localHost: host.name)
+        let bound = fabric.localPorts.map(fabric.path)
+        var scope = TrackingPlan(fabric, bound: bound).scope(node.table, isFull: full.contains(host.number))
+        if bug == .entryHostsConfused {
+            scope.entryHosts = scope.entryHosts.mapValues { .init(name: $0.name, number: scope.ownEntryNumber) }
+        }
+        node.collector.follow(fabric, scope, node.replication)
+        let old = scopes.updateValue(scope, forKey: host.number) ?? scope
         let others = peers.filter { $0.value != host.id }
-        let epoch = FlowNode.epoch(host, topology, node.replication, others, tracking: scope)
-        node.thread.post(.epoch(epoch, changed: changed))
+        let epoch = FlowNode.epoch(host, host.topology, node.replication, others, tracking: scope, fabric: fabric)
+        node.thread.post(.epoch(epoch, changed: changed.union(scope.changes(from: old, localPorts: []))))
         node.thread.wake(host.datapath)
     }
 

@@ -4,29 +4,31 @@ import TestSupport
 import Topology
 import Wire
 
-/// One life of machines in security groups, judged by the manual's two rules: every segment of an allowed connection
-/// arrives, and nothing else reaches a closed port. Meanwhile rules change, machines move and are replaced, and nodes restart.
+/// One run of connections in a ``TrackingNetwork``, while rules and pools change, workloads move and are replaced, and nodes restart.
 ///
-/// Two tenants have the same addresses. Each has two bridges and a router. The first bridge also has a `decoy` without a group,
-/// which has the address of a machine of the second.
+/// The rules: every packet of an allowed connection arrives, always at the same server and with the same header, which has the
+/// client's address. Nothing else reaches a closed port. A busy client causes less than 0.1 upcalls a connection.
 package final class TrackingWorld {
-    /// Bugs to put in, each of which a life must find.
+    /// Bugs to put in, each of which a run must find.
     package enum Bug: String, Sendable, CaseIterable {
-        case neverSweeps, neverFetches, stopsWithoutSweep, endingsIgnored, duplicatesIgnored
+        case neverSweeps, neverFetches, stopsWithoutSweep, endingsIgnored, entryHostsConfused
     }
 
     private struct Connection {
         var client: PortPath
-        var server: PortPath
         var tuple: ConnectionTuple
-        /// The segments still to be sent, last first.
-        var script: [(flags: UInt8, isReturn: Bool)] = []
+        /// The ports that may get it, and the port number there.
+        var servers: [PortPath]
+        var service: UInt16
+        /// Where and how its first packet arrived.
+        var seen: TrackingCluster.Arrival?
+        /// The packets still to be sent, last first.
+        var script: [(flags: UInt8, isReply: Bool)] = []
         var sent = 0
-        var reusesPorts = false
-        /// Whether it began in the datapaths, and no disturbance has hit one of its ends since.
-        var staysTracked = false
-        /// Whether it falls under the manual's limit on silence after an unusual start.
-        var isFragile = false
+        /// Whether the datapaths have had entries for it all along. Only then do they resolve all collisions of ports.
+        var isTracked = false
+
+        var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
 
     private var random: SeededRandom
@@ -36,10 +38,10 @@ package final class TrackingWorld {
     private var connections: [Connection] = []
     private var finished: [Connection] = []
     private var openPort: UInt16 = 80
-    private var nextPort: UInt16 = 10_000
+    private var nextPort: UInt16 = 32_768
     private var violation: String?
     private var toldRows: [String] = []
-    /// The source port of a connection whose rows are told whenever they change.
+    /// The source port of a connection whose rows are printed whenever they change.
     package var watchedPort: UInt16?
     package private(set) var counts: [String: Int] = [:]
 
@@ -49,98 +51,96 @@ package final class TrackingWorld {
     package init(seed: UInt64, bug: Bug? = nil, say: @escaping (String) -> Void = { _ in }) {
         random = SeededRandom(seed: seed)
         self.say = say
-        var topology = Self.drawing(open: 80)
-        // Keys as a cluster hands them out.
-        for (key, path) in zip(UInt32(100)..., topology.ports.keys.sorted()) { topology.ports[path]?.tunnelKey = key }
-        for (key, path) in zip(UInt32(20)..., topology.bridges.keys.sorted()) { topology.bridges[path]?.floodKey = key }
+        let topology = TrackingNetwork.topology(open: openPort)
         machines = topology.ports.values.filter { $0.interface != nil }.map(\.path).sorted()
         cluster = TrackingCluster(topology, bug: bug)
-    }
-
-    private static func drawing(open: UInt16) -> Topology {
-        func tenant(_ name: String) -> String {
-            func port(_ own: String, _ network: Int, _ number: Int) -> String {
-                let addresses = "[10.0.\(network).1\(number)/24, 'fd00:\(network)::1\(number)/64']"
-                let group = own == "decoy" ? "" : ", security: g"
-                return "\(own): { host: h\(number), interface: tap\(name)\(own), address: \(addresses)\(group) }"
-            }
-            func ports(_ network: Int) -> String {
-                (1...3).map { port("m\(network)\($0)", network, $0) }.joined(separator: ", ")
-            }
-            let links = [1, 2].map { "{ bridge: b\($0), address: [10.0.\($0).1/24, 'fd00:\($0)::1/64'] }" }
-            return """
-                \(name): { securityGroups: { g: { in: [{ protocol: tcp, port: \(open) }] } }, \
-                bridges: { b1: { ports: { \(ports(1)), \(port("decoy", 2, 3)) } }, b2: { ports: { \(ports(2)) } } }, \
-                routers: { r: { links: [\(links.joined(separator: ", "))] } } }
-                """
-        }
-        let hosts = (1...3).map { "h\($0): { address: 192.0.2.\($0) }" }.joined(separator: ", ")
-        do {
-            return try draw("{ tunnel: gre, hosts: { \(hosts) }, tenants: { \(tenant("s")), \(tenant("t")) } }")
-        } catch {
-            preconditionFailure("\(error)")
-        }
     }
 
     /// Returns what was violated, if anything was.
     package func live() -> String? {
         for _ in 0..<Self.steps where violation == nil {
-            switch Int.random(in: 0..<1000, using: &random) {
-            case ..<110: open()
+            switch pick(0..<1000) {
+            case ..<110: openSome()
             case ..<900: if !connections.isEmpty { advance(pick(connections.indices)) }
             case ..<985: intrude()
             default: disturb()
             }
-            tellOfWatched()
+            guard let rows = watchedPort.map(cluster.rows) else { continue }
+            for row in rows where !toldRows.contains(row) { say("    \(row)") }
+            toldRows = rows
         }
         return violation
-    }
-
-    private func tellOfWatched() {
-        guard let rows = watchedPort.map(cluster.rows) else { return }
-        for row in rows where !toldRows.contains(row) { say("    \(row)") }
-        toldRows = rows
     }
 
     private func pick<Items: Collection>(_ items: Items) -> Items.Element {
         items[items.index(items.startIndex, offsetBy: Int.random(in: 0..<items.count, using: &random))]
     }
 
-    private func isGuarded(_ machine: PortPath) -> Bool { machine.name != "decoy" }
+    private func require(_ holds: Bool, _ text: @autoclosure () -> String) {
+        if !holds, violation == nil { violation = text() }
+    }
 
-    // MARK: - Segments
+    private func isGuarded(_ machine: PortPath) -> Bool { machine.name.hasPrefix("m") }
 
-    private func send(_ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath) -> [PortPath] {
+    private func machine(_ name: String, like other: PortPath) -> PortPath {
+        machines.first { $0.name == name && $0.device.tenant == other.device.tenant } ?? other
+    }
+
+    private func address(of machine: PortPath, _ family: AddressFamily) -> IPAddress {
+        cluster.topology.ports[machine]?.addresses.first { $0.address.family == family }?.address
+            ?? (family == .ipv4 ? IPAddress(IPv4Address(bits: 0x6440_0001)) : TrackingNetwork.address(99, 1, family))
+    }
+
+    // MARK: - Packets
+
+    /// - Parameter to: the receiver's MAC is used if it is a neighbor with the destination address.
+    private func send(_ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath) -> [TrackingCluster
+        .Arrival]
+    {
         let router = PortPath(device: DevicePath(tenant: from.device.tenant, name: "r"), name: from.device.name)
         let ports = cluster.topology.ports
-        let frame = Frame.tcp(
-            etherSource: ports[from]?.mac ?? .zero,
-            etherDestination: ports[from.device == to.device ? to : router]?.mac ?? .zero, source: tuple.source,
-            destination: tuple.destination, sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort,
-            flags: flags)
-        counts["segments", default: 0] += 1
-        say("\(cluster.now / FlowWorld.millisecond) ms: \(from) on \(ports[from]?.host ?? ""): \(tuple), \(flags)")
-        return cluster.send(frame, from: from)
+        let isNeighbor = from.device == to.device && address(of: to, tuple.family) == tuple.destination
+        let (source, next) = (ports[from]?.mac ?? Transit.hostMAC, ports[isNeighbor ? to : router]?.mac ?? Transit.mac)
+        let frame =
+            tuple.ipProtocol == IPProtocol.tcp
+            ? Frame.tcp(
+                etherSource: source, etherDestination: next, source: tuple.source, destination: tuple.destination,
+                sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort, flags: flags)
+            : Frame.udp(
+                etherSource: source, etherDestination: next, source: tuple.source, destination: tuple.destination,
+                sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort, data: [])
+        counts["packets", default: 0] += 1
+        let (before, arrivals) = (cluster.upcalls, cluster.send(frame, from: from))
+        say(
+            "\(cluster.now / FlowWorld.millisecond) ms: \(from) \(ports[from]?.host ?? ""): \(tuple), \(flags) -> \(arrivals.map { "\($0) \($1)" }), \(cluster.upcalls - before) upcalls"
+        )
+        return arrivals
     }
 
-    private func expect(_ arrives: Bool, _ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath) {
-        let receivers = send(tuple, flags, from: from, to: to)
-        guard receivers != (arrives ? [to] : []), violation == nil else { return }
-        violation =
-            "\(tuple) with flags \(flags) from \(from) reached \(receivers), not \(arrives ? "\(to)" : "nobody")"
+    private func expect(
+        _ wanted: ConnectionTuple?, _ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath
+    ) {
+        let arrivals = send(tuple, flags, from: from, to: to)
+        require(
+            arrivals.elementsEqual(wanted.map { [(port: to, tuple: $0)] } ?? [], by: ==),
+            "\(tuple) with flags \(flags) from \(from) became \(arrivals), not \(wanted.map { "\($0) at \(to)" } ?? "nothing")"
+        )
     }
 
-    private func connection(_ client: PortPath, _ server: PortPath, port: UInt16) -> Connection {
-        let family = pick(0...1)
-        let ends = [client, server].compactMap { cluster.topology.ports[$0]?.addresses[family].address }
-        nextPort += 1
+    private func direct(_ client: PortPath, _ server: PortPath, port: UInt16, like other: ConnectionTuple? = nil)
+        -> Connection
+    {
+        let family = other?.family ?? pick(Transit.families)
+        nextPort += 2
         let tuple = ConnectionTuple(
-            source: ends[0], destination: ends[1], sourcePort: nextPort, destinationPort: port,
-            ipProtocol: IPProtocol.tcp)
-        return Connection(client: client, server: server, tuple: tuple)
+            source: address(of: client, family), destination: address(of: server, family),
+            sourcePort: other?.sourcePort ?? nextPort,
+            destinationPort: port,
+            ipProtocol: other?.ipProtocol ?? pick([IPProtocol.tcp, IPProtocol.tcp, IPProtocol.udp]))
+        return Connection(client: client, tuple: tuple, servers: [server], service: port)
     }
 
-    /// The machines that can answer this one. The router doesn't know the decoy.
+    /// The workloads that can reply to this one. The router doesn't know the decoy.
     private func partners(of one: PortPath) -> [PortPath] {
         machines.filter { other in
             other != one && other.device.tenant == one.device.tenant
@@ -148,106 +148,179 @@ package final class TrackingWorld {
         }
     }
 
-    private func open() {
-        let client = pick(machines)
-        var new = connection(client, pick(partners(of: client)), port: pick([80, 81]))
-        if pick(0..<4) == 0, let old = finished.popLast(), old.tuple.destinationPort == openPort, isTracked(old) {
-            new = old
-            new.reusesPorts = true
+    /// A connection of a kind that the client can open.
+    ///
+    /// - Parameter other: a connection whose source address and port it shares.
+    private func plan(from client: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
+        let members = TrackingNetwork.members.map { machine($0, like: client) }
+        var new = direct(
+            client, client.isOutside || client.name == "visitor" ? members[0] : pick(partners(of: client)), port: port,
+            like: other)
+        let family = new.tuple.family
+        if client.isOutside {
+            let host = pick(cluster.hosts).name
+            new.client = PortPath(outsideOf: client.device, on: host)
+            new.tuple.destination =
+                Transit.entries(hosts: cluster.hosts.map(\.name))[host]?.first { $0.family == family }
+                ?? new.tuple.destination
+            new.tuple.destinationPort = TrackingNetwork.publishedPort(of: client.device.tenant) + port - 80
+            new.servers = members
+        } else if client.name != "decoy", !members.contains(client), pick(0..<2) == 0 {
+            (new.tuple.destination, new.servers) = (TrackingNetwork.address(9, pick(1...2), family), members)
+        } else if client.name == "visitor" {
+            let (number, name) = pick(TrackingNetwork.floating.sorted(by: <))
+            (new.tuple.destination, new.servers) = (
+                TrackingNetwork.address(3, number, family), [machine(name, like: client)]
+            )
         }
-        let isAllowed = new.tuple.destinationPort == openPort || !isGuarded(new.server)
-        expect(isAllowed, new.tuple, Self.syn, from: new.client, to: new.server)
-        guard isAllowed else { return }
+        return new
+    }
+
+    private func anyClient() -> PortPath {
+        pick(0..<5) > 0
+            ? pick(machines)
+            : PortPath(outsideOf: DevicePath(tenant: pick(TrackingNetwork.tenants), name: "r"), on: "h1")
+    }
+
+    private func openSome() {
+        var new = plan(from: anyClient(), port: pick([80, 81]))
+        if cluster.full.isEmpty, pick(0..<4) == 0, let old = finished.popLast(), old.isTCP, old.service == openPort {
+            new = old
+        } else if cluster.full.isEmpty, pick(0..<3) == 0, let other = connections.last, other.service == openPort {
+            new = plan(from: other.client, port: openPort, like: other.tuple)
+        }
+        let rivals = (connections + finished).filter { $0.tuple.sourcePort == new.tuple.sourcePort }
+        guard rivals.allSatisfy({ $0.tuple != new.tuple && ($0.isTracked || !new.client.isOutside && $0.sent >= 3) })
+        else { return }
+        open(new, packets: pick([0, 2, 2, 30]))
+    }
+
+    private func open(_ planned: Connection, packets: Int) {
+        var new = planned
+        guard new.service == openPort || !isGuarded(new.servers[0]) else {
+            return expect(nil, new.tuple, Self.syn, from: new.client, to: new.servers[0])
+        }
+        let arrivals = send(new.tuple, Self.syn, from: new.client, to: new.servers[0])
+        guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
+            seen.tuple.source == new.tuple.source,
+            seen.tuple.destination == address(of: seen.port, new.tuple.family),
+            seen.tuple.destinationPort == new.service,
+            !connections.contains(where: { $0.seen.map { $0 == seen } == true })
+        else { return require(false, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
+        if seen.tuple.sourcePort != new.tuple.sourcePort { counts["changed ports", default: 0] += 1 }
         let first = Bool.random(using: &random)
         var script = [(Self.synAck, true), (Self.ack, false)]
-        for _ in 0..<pick([0, 2, 2, 30]) { script.append((Self.ack, Bool.random(using: &random))) }
+        for _ in 0..<packets { script.append((Self.ack, Bool.random(using: &random))) }
         script += pick(0..<4) == 0 ? [(Self.reset, first)] : [(Self.fin, first), (Self.fin, !first), (Self.ack, first)]
-        (new.script, new.sent) = (script.reversed(), 1)
-        new.staysTracked = isTracked(new)
+        (new.script, new.sent, new.seen, new.isTracked) = (script.reversed(), 1, seen, cluster.full.isEmpty)
         connections.append(new)
     }
 
-    /// Rows alone can mistake ports that are used again at once: see the limits in docs/connections.md.
-    private func isTracked(_ one: Connection) -> Bool {
-        let host = cluster.hosts.first { $0.isBound(one.client) }
-        let hasTwin = one.client.device != one.server.device && [one.client.name, one.server.name].contains("m23")
-        return !hasTwin && !cluster.untracked.contains(host?.number ?? 0)
-    }
-
     private func advance(_ index: Int) {
-        let (flags, isReturn) = connections[index].script.removeLast()
+        let (flags, isReply) = connections[index].script.removeLast()
         connections[index].sent += 1
         let one = connections[index]
-        let (from, to) = isReturn ? (one.server, one.client) : (one.client, one.server)
-        expect(true, isReturn ? one.tuple.reversed : one.tuple, flags, from: from, to: to)
+        guard let (server, seen) = one.seen else { return }
+        if isReply {
+            expect(one.tuple.reversed, seen.reversed, flags, from: server, to: one.client)
+        } else {
+            expect(seen, one.tuple, flags, from: one.client, to: server)
+        }
         if one.script.isEmpty { finished.append(connections.remove(at: index)) }
     }
 
     private func intrude() {
-        let tenant = pick(["s", "t"])
-        func machine(_ bridge: String, _ name: String) -> PortPath {
-            PortPath(device: DevicePath(tenant: tenant, name: bridge), name: name)
-        }
-        let (sender, decoy) = (machine("b1", "m11"), machine("b1", "decoy"))
+        let sender = machine("m11", like: pick(machines))
+        let decoy = machine("decoy", like: sender)
         let flags = pick([Self.synAck, Self.ack, Self.fin, Self.reset, 0])
         switch pick(0..<4) {
-        case 0:  // The answer of a connection of the other tenant.
-            guard let one = connections.last, one.client.device.tenant != tenant, isGuarded(one.client) else { return }
-            let ends = [one.server, one.client].map { machine($0.device.name, $0.name) }
-            expect(false, one.tuple.reversed, flags, from: ends[0], to: ends[1])
-        case 1:  // A connection to the decoy goes on to the machine with the same address.
-            let tuple = connection(sender, decoy, port: 22).tuple
-            expect(true, tuple, Self.syn, from: sender, to: decoy)
-            expect(true, tuple.reversed, Self.synAck, from: decoy, to: sender)
-            expect(false, tuple, flags, from: sender, to: machine("b2", "m23"))
-        case 2:  // The decoy asks in a victim's name, and the answer goes to the victim.
-            let victim = pick([machine("b1", "m12"), machine("b2", "m22")])
-            let tuple = connection(victim, sender, port: openPort).tuple
+        case 0:  // The reply of a connection of the other tenant.
+            guard let one = connections.last, let seen = one.seen, one.client.device.tenant != sender.device.tenant,
+                isGuarded(one.client)
+            else { return }
+            expect(
+                nil, seen.tuple.reversed, flags, from: machine(seen.port.name, like: sender),
+                to: machine(one.client.name, like: sender))
+        case 1:  // A connection to the decoy goes on to the workload with the same address.
+            let tuple = direct(sender, decoy, port: 22).tuple
+            expect(tuple, tuple, Self.syn, from: sender, to: decoy)
+            expect(tuple.reversed, tuple.reversed, Self.synAck, from: decoy, to: sender)
+            expect(nil, tuple, flags, from: sender, to: machine("m23", like: sender))
+        case 2:  // The decoy sends a request in a victim's name, and the reply goes to the victim.
+            let victim = machine(pick(["m12", "m22"]), like: sender)
+            let tuple = direct(victim, sender, port: openPort).tuple
             _ = send(tuple, Self.syn, from: decoy, to: sender)
-            expect(false, tuple.reversed, flags, from: sender, to: victim)
+            expect(nil, tuple.reversed, flags, from: sender, to: victim)
         default:
             let victim = pick(partners(of: sender).filter(isGuarded))
-            expect(false, connection(sender, victim, port: 22).tuple, flags, from: sender, to: victim)
+            expect(nil, direct(sender, victim, port: 22).tuple, flags, from: sender, to: victim)
         }
     }
 
     // MARK: - Disturbances
 
-    private enum Disturbance: CaseIterable { case pause, silence, rules, move, replacement, kill, stop, fullTable }
+    private enum Disturbance: CaseIterable {
+        case pause, silence, rules, pool, burst, move, replacement, kill, stop, fullTable
+    }
 
     private func disturb() {
         let (kind, host, machine) = (pick(Disturbance.allCases), pick(cluster.hosts), pick(machines))
         counts["\(kind)", default: 0] += 1
         say("! \(kind): \(host.name), \(machine)")
-        if kind == .move { noteTakeover { $0 == machine } }
-        if kind == .fullTable || kind == .stop { noteTakeover(of: host.isBound) }
+        if kind == .move || kind == .stop { for index in connections.indices { connections[index].isTracked = false } }
         switch kind {
         case .pause: cluster.wait(milliseconds: pick(100..<2000))
         case .silence: staySilent()
         case .rules:
             openPort ^= 1
-            cluster.change { $0.securityGroups = Self.drawing(open: openPort).securityGroups }
-        case .move: rebind(machine, host: host.name, interface: cluster.topology.ports[machine]?.interface)
+            cluster.change { $0.securityGroups = TrackingNetwork.topology(open: openPort).securityGroups }
+        case .pool:
+            let (pool, place, weight) = (
+                DevicePath(tenant: machine.device.tenant, name: "p"), pick([0, 1, 3, 4]), pick(0...UInt16(2))
+            )
+            cluster.change { $0.pools[pool]?.members[place].weight = weight }
+        case .burst: if cluster.full.isEmpty, nextPort < 50_000 { burst() }
+        case .move:
+            // The manual promises nothing for a younger session that rules no longer allow.
+            if connections.contains(where: { $0.client == machine && !$0.isTCP && $0.service != openPort }) {
+                cluster.wait(milliseconds: 1000)
+            }
+            rebind(machine, host: host.name, interface: cluster.topology.ports[machine]?.interface)
+            cluster.wait(milliseconds: pick([0, 200]))
         case .replacement: replace(machine)
         case .kill: cluster.restart(host, as: .kernel)
         case .stop: cluster.restart(host, as: .userspace)
-        case .fullTable: cluster.switchTracking(of: host)
+        case .fullTable: cluster.switchTracking(of: cluster.hosts.first { cluster.full.contains($0.number) } ?? host)
         }
     }
 
-    /// Nodes take over the connections of these machines. A handshake that datapaths track must outlast that once.
-    private func noteTakeover(of isHit: (PortPath) -> Bool) {
-        for (index, one) in connections.enumerated() where isHit(one.client) || isHit(one.server) {
-            if one.reusesPorts || one.sent < 3 && !one.staysTracked { connections[index].isFragile = true }
-            connections[index].staysTracked = false
+    private func burst() {
+        var new = plan(from: anyClient(), port: openPort)
+        var upcalls = 0
+        let gap = exchange(&cluster.packetGap, with: 0)
+        defer { cluster.packetGap = gap }
+        for _ in 0..<50 where violation == nil {
+            let before = cluster.upcalls
+            for _ in 0..<50 where violation == nil {
+                nextPort += 2
+                new.tuple.sourcePort = nextPort
+                cluster.wait(milliseconds: gap)
+                if new.client.isOutside { new.tuple.source = new.tuple.source.advanced(by: 8) }
+                let count = connections.count
+                open(new, packets: 0)
+                while connections.count > count { advance(count) }
+                _ = finished.popLast()
+            }
+            upcalls = cluster.upcalls - before
+            if upcalls < 5 { return }
         }
+        require(false, "50 connections like \(new.tuple) from \(new.client) cause \(upcalls) upcalls")
     }
 
-    /// For longer than datapaths keep open connections, and than rows keep those that open or close.
+    /// For longer than rows keep connections that open or close.
     private func staySilent() {
-        while let index = connections.firstIndex(where: { $0.sent < 3 || $0.script.count < 3 || $0.isFragile }) {
-            advance(index)
-        }
+        for index in connections.indices.reversed() where !connections[index].isTCP { advance(index) }
+        while let index = connections.firstIndex(where: { $0.sent < 3 || $0.script.count < 3 }) { advance(index) }
         cluster.wait(milliseconds: 80_000)
     }
 
@@ -259,11 +332,15 @@ package final class TrackingWorld {
     private func replace(_ machine: PortPath) {
         // Endings go by address, so those of the decoy and its twin would end each other's connections.
         guard isGuarded(machine), machine.name != "m23" else { return }
-        nextPort += 1
+        nextPort += 2
         rebind(machine, host: cluster.topology.ports[machine]?.host, interface: "tap\(nextPort)")
-        for one in connections where one.client == machine {
-            expect(false, one.tuple.reversed, Self.ack, from: one.server, to: machine)
+        for one in connections {
+            guard let (server, seen) = one.seen else { continue }
+            if one.client == machine { expect(nil, seen.reversed, Self.ack, from: server, to: machine) }
+            if server == machine, one.service != openPort {
+                expect(nil, one.tuple, Self.ack, from: one.client, to: machine)
+            }
         }
-        connections.removeAll { [$0.client, $0.server].contains(machine) }
+        connections.removeAll { [$0.client, $0.seen?.port].contains(machine) }
     }
 }

@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
+import Datapath
 import Fabric
+import FlowState
 import FlowTables
 import Foundation
 import Simulation
@@ -16,12 +19,13 @@ import Wire
     private static let packetsPerScene = 600
     private static let conversationsPerScene = 30
 
-    @Test func `no frame arrives with a forged source, in another network, or in a host's tunnels`() throws {
+    @Test(arguments: [false, true])
+    func `no frame arrives with a forged source, in another network, or in a host's tunnels`(isTracked: Bool) throws {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
-        var delivered = 0
+        var (delivered, entries) = (0, 0)
         for number in 0..<Self.scenes {
-            var search = try FrameSearch(FrameScene(seed: random.next()))
+            var search = try FrameSearch(FrameScene(seed: random.next()), isTracked: isTracked)
             for round in 0..<Self.packetsPerScene / 2 {
                 guard let fault = search.tryPair(&random) else { continue }
                 let tries = number * Self.packetsPerScene + 2 * round + 2
@@ -29,24 +33,30 @@ import Wire
                 return
             }
             delivered += search.delivered
+            entries += search.entries
         }
         #expect(delivered > Self.scenes * Self.packetsPerScene / 10, "too few frames arrived: seed \(seed)")
+        #expect((entries > 0) == isTracked)
     }
 
-    @Test func `no sequence of its neighbors' packets opens a closed group`() throws {
+    @Test(arguments: [false, true]) func `no sequence of its neighbors' packets opens a closed group`(isTracked: Bool)
+        throws
+    {
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
-        var delivered = 0
+        var (delivered, entries) = (0, 0)
         for number in 0..<Self.scenes {
-            var search = try FrameSearch(FrameScene(seed: random.next()))
+            var search = try FrameSearch(FrameScene(seed: random.next()), isTracked: isTracked)
             for _ in 0..<Self.conversationsPerScene {
                 guard let fault = search.tryConversation(&random) else { continue }
                 Issue.record("SELVAGE_SEED=\(seed), scene \(number): \(fault)\n\(search.judge.scene.text)")
                 return
             }
             delivered += search.delivered
+            entries += search.entries
         }
         #expect(delivered > Self.scenes, "too few frames arrived: seed \(seed)")
+        #expect((entries > 0) == isTracked)
     }
 }
 
@@ -56,6 +66,7 @@ private struct FrameSearch {
     private(set) var delivered = 0
     private let state = TableState()
     private var hosts: [String: TestHost] = [:]
+    private var tracking: [String: (scope: TrackingScope, table: UserspaceTracker)] = [:]
     /// The packets of each pair of addresses. A fault may come from the state that an earlier packet left.
     private var history: [Set<IPAddress>: [(sender: String, recipe: FrameRecipe)]] = [:]
 
@@ -66,14 +77,21 @@ private struct FrameSearch {
         var isCopy: Bool
     }
 
-    init(_ scene: FrameScene) throws {
+    /// - Parameter isTracked: whether the hosts have connection tables in their datapaths.
+    init(_ scene: FrameScene, isTracked: Bool) throws {
         judge = FrameJudge(scene)
-        let topology = try draw(scene.text)
+        let topology = try draw(scene.text).withClusterKeys
         for name in scene.hosts.keys { hosts[name] = TestHost(topology: topology, state: state, host: name) }
+        for (name, host) in hosts where isTracked {
+            let scope = TrackingPlan(host.fabric, bound: topology.ports.keys).scope(StateTable(), isFull: false)
+            tracking[name] = (scope, UserspaceTracker(seed: 1))
+        }
         for router in topology.routers.keys {
             for address in scene.translated { state.lease(router.description, address, [32, 33, 34, 35]) }
         }
     }
+
+    var entries: Int { tracking.values.reduce(0) { $0 + $1.table.occupancy.count } }
 
     /// Sends a packet and a variation of it. Returns what is wrong.
     mutating func tryPair(_ random: inout SeededRandom) -> String? {
@@ -114,15 +132,30 @@ private struct FrameSearch {
 
     /// Datapaths apply the first frame's flow to all frames that match it, so these must have the same verdict.
     private func sharedFlowFault(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: TestHost) -> String? {
-        for one in frames {
-            let verdict = simulate(one, host) { $0.simulate($1, at: host.port(sender.path)) }
-            guard verdict.isCacheable, !verdict.beginsConnection else { continue }
+        var keys = frames.map { (frame: $0, key: parse($0)) }
+        for (frame, key) in keys {
+            // Also after a lookup that found nothing, or a server's entry.
+            let first = simulate(frame, host) { $0.simulate($1, at: host.port(sender.path)) }
+            guard case .lookUp(let pass)? = first.tracking?.atSender else { continue }
+            for match in [nil, TrackingMatch(TrackingLabel(isClient: false, peer: 0), isReply: true)] {
+                var key = key
+                (key.recirculationID, key.trackingMatch) = (pass.id, match)
+                keys.append((frame, key))
+            }
+        }
+        let verdicts = keys.map {
+            simulate($0.frame, host, after: $0.key) { $0.simulate($1, at: host.port(sender.path)) }
+        }
+        for (one, verdict) in zip(keys.map(\.key), verdicts) where verdict.isCacheable && !verdict.beginsConnection {
             var mask = verdict.mask
             mask.include(.hasVLAN)
-            for other in frames where other != one && mask.apply(parse(other)) == mask.apply(parse(one)) {
-                let own = simulate(other, host) { $0.simulate($1, at: host.port(sender.path)) }
-                if own.outputs.map(\.destination) == verdict.outputs.map(\.destination) { continue }
-                return "flows: one of \(sender.path) holds frames with different verdicts: \(mask.describe(parse(one)))"
+            for (other, own) in zip(keys.map(\.key), verdicts) where mask.apply(other) == mask.apply(one) {
+                if own.outputs.map(\.destination) == verdict.outputs.map(\.destination),
+                    own.tracking?.atSender == verdict.tracking?.atSender
+                {
+                    continue
+                }
+                return "flows: one of \(sender.path) holds frames with different verdicts: \(mask.describe(one))"
             }
         }
         return nil
@@ -150,34 +183,61 @@ private struct FrameSearch {
 
     private typealias Entry = (inout Simulator, borrowing SimulatedPacket) -> Void
 
-    private func simulate(_ frame: [UInt8], _ host: TestHost, _ enter: Entry) -> Verdict {
-        var simulator = Simulator(fabric: host.fabric, state: state)
+    /// - Parameter lookup: a key with the result of a lookup.
+    private func simulate(_ frame: [UInt8], _ host: TestHost, after lookup: FlowKey? = nil, _ enter: Entry) -> Verdict {
+        var simulator = Simulator(
+            fabric: host.fabric, state: state, scope: tracking[host.fabric.localHost]?.scope ?? TrackingScope())
+        // Busy ports get the widest flows.
+        simulator.isSenderBusy = true
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
-            let key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            var key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            if let lookup, lookup.trackingPass != nil {
+                (key.recirculationID, key.trackingMatch) = (lookup.recirculationID, lookup.trackingMatch)
+            }
             enter(
                 &simulator, SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: layout.networkLength))
         }
         return simulator.verdict
     }
 
+    /// Runs a step in a host's table. Returns the arrivals if it is a lookup, after which the frame is simulated again.
+    private func track(_ step: TrackingStep?, _ frame: [UInt8], _ host: TestHost, depth: Int, _ enter: Entry)
+        -> [Arrival]?
+    {
+        var (frame, layout) = (frame, PacketLayout())
+        var key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+        guard let step, let tuple = tracking[host.fabric.localHost]?.table.apply(step, to: &key, now: 1),
+            case .lookUp = step
+        else { return nil }
+        if tuple != key.tuple {
+            frame.withUnsafeMutableBytes { FrameRewriter($0, layout: layout, partialChecksum: false).setTuple(tuple) }
+        }
+        return carry(frame, host, depth: depth, after: key, enter)
+    }
+
     /// Follows a frame through tunnels to its ports, and the frames that devices make because of it.
-    private func carry(_ frame: [UInt8], _ host: TestHost, depth: Int, _ enter: Entry) -> [Arrival] {
-        var verdict = simulate(frame, host, enter)
+    private func carry(_ frame: [UInt8], _ host: TestHost, depth: Int, after lookup: FlowKey? = nil, _ enter: Entry)
+        -> [Arrival]
+    {
+        var verdict = simulate(frame, host, after: lookup, enter)
         var made = verdict.packets
         if let query = verdict.wait {
             // Every neighbor answers, from a MAC that the bridge doesn't know.
             state.set(.at(MACAddress(bits: 0x0e77)), query.address, port: host.fabric.tag(query.port))
-            verdict = simulate(frame, host, enter)
+            verdict = simulate(frame, host, after: lookup, enter)
             made += verdict.packets
         }
         for learned in verdict.learned { state.learn(learned) }
-        var arrivals: [Arrival] = []
+        var arrivals = track(verdict.tracking?.atSender, frame, host, depth: depth, enter) ?? []
         for output in verdict.outputs {
             let leaving = verdict.frame(frame, leavingAs: output.header)
             switch output.destination {
             case .local(let port):
-                arrivals.append(Arrival(port: host.fabric.path(port).description, frame: leaving, isCopy: depth == 0))
+                arrivals +=
+                    track(verdict.tracking?.atReceiver, leaving, host, depth: depth, enter) ?? [
+                        Arrival(port: host.fabric.path(port).description, frame: leaving, isCopy: depth == 0)
+                    ]
             case .remote(let other, let key):
                 guard let next = hosts[host.fabric.name(other)] else { continue }
                 arrivals += carry(leaving, next, depth: depth) { $0.simulateArrival($1, key: key) }

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+import TestSupport
+import Topology
+import Wire
+
+/// The topology of a ``TrackingWorld``.
+///
+/// Two tenants have the same addresses. Each has two bridges of workloads in a security group, and a router with two VIPs, floating
+/// IPs and published ports. The router of `t` also has a stateful chain. The first bridge has a `decoy` without a group, which has
+/// the address of a workload of the second. A `visitor` without a group is outside the floating IPs.
+enum TrackingNetwork {
+    static let tenants = ["s", "t"]
+    static let members = ["m12", "m21", "m22"]
+    /// Workloads with a floating IP, by its last number.
+    static let floating = [50: "m22", 51: "m13"]
+
+    static func address(_ network: Int, _ number: Int, _ family: AddressFamily) -> IPAddress {
+        guard let address = IPAddress(family == .ipv4 ? "10.0.\(network).\(number)" : "fd00:\(network)::\(number)")
+        else { preconditionFailure("no address") }
+        return address
+    }
+
+    /// The hosts' port for port 80 of the pool. The next one is for port 81.
+    static func publishedPort(of tenant: String) -> UInt16 { tenant == "s" ? 80 : 8080 }
+
+    static func topology(open: UInt16) -> Topology {
+        let hosts = (1...3).map { "h\($0): { address: 192.0.2.\($0) }" }
+        var topology: Topology
+        do {
+            topology = try draw(
+                "{ tunnel: gre, hosts: { \(list(hosts)) }, tenants: { \(list(tenants.map { tenant($0, open: open) })) } }"
+            )
+        } catch { preconditionFailure("\(error)") }
+        // Keys as a cluster assigns them.
+        for (key, path) in zip(UInt32(100)..., topology.ports.keys.sorted()) { topology.ports[path]?.tunnelKey = key }
+        for (key, path) in zip(UInt32(20)..., topology.bridges.keys.sorted()) { topology.bridges[path]?.floodKey = key }
+        for (key, path) in zip(UInt32(40)..., topology.routers.keys.sorted()) {
+            topology.routers[path]?.outsideKey = key
+        }
+        return topology
+    }
+
+    private static func list(_ items: [String]) -> String { items.joined(separator: ", ") }
+
+    private static func tenant(_ name: String, open: UInt16) -> String {
+        func addresses(_ network: Int, _ number: Int) -> String {
+            "[\(address(network, number, .ipv4))/24, '\(address(network, number, .ipv6))/64']"
+        }
+        func port(_ own: String, _ network: Int, _ number: Int) -> String {
+            let group = own.hasPrefix("m") ? ", security: g" : ""
+            return
+                "\(own): { host: h\(number), interface: tap\(name)\(own), address: \(addresses(network, 10 + number))\(group) }"
+        }
+        func ports(_ network: Int) -> String { list((1...3).map { port("m\(network)\($0)", network, $0) }) }
+        func both(_ fields: String) -> String { "{ protocol: tcp, \(fields) }, { protocol: udp, \(fields) }" }
+        func own(_ workload: String, _ family: AddressFamily) -> String {
+            let digits = workload.compactMap(\.wholeNumberValue)
+            return "'\(address(digits[0], 10 + digits[1], family))'"
+        }
+        let (families, first) = (Transit.families, publishedPort(of: name))
+        let vips = families.flatMap { family in
+            [1, 2].map { both("address: '\(address(9, $0, family))', port: 80-81, pool: p") }
+        }
+        let floats = families.flatMap { family in
+            floating.sorted(by: <).map { "'\(address(3, $0, family))': \(own($1, family))" }
+        }
+        return """
+            \(name): { securityGroups: { g: { in: [\(both("port: \(open)"))] } }, \
+            chains: { c: [{ state: established, action: accept }, \(both("destinationPort: 80-81, action: accept")), { action: drop }] }, \
+            pools: { p: { members: [\(list(families.flatMap { family in members.map { own($0, family) } }))] } }, \
+            bridges: { b1: { ports: { \(ports(1)), \(port("decoy", 2, 3)) } }, b2: { ports: { \(ports(2)) } }, \
+            b3: { ports: { \(port("visitor", 3, 1)) } } }, \
+            routers: { r: { links: [\(list((1...3).map { "{ bridge: b\($0), address: \(addresses($0, 1)) }" }))], \(name == "t" ? "inbound: c," : "") \
+            vips: [\(list(vips))], floating: { \(list(floats)) }, \
+            outside: hosts, publish: [\(both("port: \(first)-\(first + 1), target: 80, pool: p"))] } } }
+            """
+    }
+}
