@@ -34,6 +34,8 @@ enum OpenAPI {
             paths[endpoint.path, default: [:]][endpoint.method.rawValue.lowercased()] = operation(endpoint, &named)
         }
         _ = Schemas.problem.json(&named)
+        // Responses always have it, and generated clients rely on that. Requests with a selector may send 0.0.0.0, or omit it.
+        named["PoolMember"]?["required"] = ["address"]
         return [
             "openapi": "3.1.0",
             "info": [

@@ -163,10 +163,11 @@ def fast_path(lan):
         costs = []
         for address, kind in itertools.product(servers.values(), PROTOCOLS):
             answers("w" if servers is VIP else "f" if servers is FAR else "", place, address, port, kind)
-            for _ in range(10):
+            deadline = time.monotonic() + 30
+            while True:
                 before = upcalls(lan)
                 shares = collections.Counter(exchange(place, address, port, network, kind) for _ in range(200))
-                if (cost := (upcalls(lan) - before) / 200) < 0.1:
+                if (cost := (upcalls(lan) - before) / 200) < 0.1 or time.monotonic() > deadline:
                     break
             assert cost < 0.1, f"{what}, {PROTOCOLS[kind]} to {address}: {cost} upcalls a connection"
             assert len(shares) == (3 if address in VIP.values() or "pool" in what else 1) and min(shares.values()) > 25, shares
@@ -252,7 +253,8 @@ def churn(lan):
 
     def insist(connection):
         """UDP may lose datagrams while a node or a VM is away."""
-        for _ in range(12):
+        connection.settimeout(1 if connection.type == UDP else 60)
+        for _ in range(60 if connection.type == UDP else 1):
             with contextlib.suppress(TimeoutError):
                 return say(connection).split()[0]
         raise TimeoutError(connection)
@@ -305,7 +307,7 @@ def churn(lan):
                     steps[what](rng.choice("ab"))
                     disturbances[what] += 1
                 rounds.append(True)
-                time.sleep(1)
+                time.sleep(1 + count / 10_000)
         finally:
             rounds.append(True)
         opened = sum(client.result() for client in clients)

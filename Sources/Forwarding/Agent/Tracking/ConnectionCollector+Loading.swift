@@ -29,7 +29,9 @@ extension ConnectionCollector {
 
     func requestLoad(of port: Tag) { view.withLock { _ = $0.unloaded.insert(port) } }
 
-    func hasLoaded(_ port: Tag) -> Bool { view.withLock { $0.isCaughtUp && !$0.unloaded.contains(port) } }
+    func hasLoaded(_ port: Tag) -> Bool {
+        view.withLock { $0.isCaughtUp && !$0.unloaded.contains(port) && $0.reloads[port] == nil }
+    }
 
     /// Loads the translated connections of new ports before their next packets. Otherwise a datagram would look new and get another
     /// server, and a new connection could take the ports of an idle one.
@@ -39,10 +41,16 @@ extension ConnectionCollector {
                 if !$0.isIdle, !exchange(&$0.isCaughtUp, with: true) { $0.unloaded = $0.scope.openingPorts }
             }
         }
-        if view.withLock({ $0.unloaded.isEmpty }) { return }
+        let (first, second) = view.withLock { ($0.unloaded, $0.reloads.filter { $1 <= now }.keys) }
+        if first.isEmpty, second.isEmpty { return }
         withBatch(now) { batch in
-            let (fabric, ports) = (batch.view.fabric, batch.view.unloaded)
-            defer { view.withLock { $0.unloaded.subtract(ports) } }
+            let (fabric, ports) = (batch.view.fabric, first.union(second))
+            defer {
+                view.withLock { view in
+                    view.unloaded.subtract(first)
+                    for port in ports { view.reloads[port] = first.contains(port) ? now + 1_000_000_000 : nil }
+                }
+            }
             let records = translations(from: ports.compactMap(fabric.port), fabric)
             if records.isEmpty { return }
             let routers = Dictionary(fabric.topology.routers.keys.map { (Tag.router($0), $0) }) { $1 }

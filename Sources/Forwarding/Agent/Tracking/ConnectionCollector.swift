@@ -29,6 +29,8 @@ package final class ConnectionCollector: Sendable {
         var departed: [UInt16: Tag] = [:]
         /// Ports whose rows have yet to be loaded.
         var unloaded: Set<Tag> = []
+        /// Ports that were loaded once, with the time of their second load. By then their last host has handed over its connections.
+        var reloads: [Tag: UInt64] = [:]
         var needsReview = false
         /// Whether the rows of the other hosts had arrived at the last load.
         var isCaughtUp = false

@@ -132,10 +132,12 @@ extension Simulator {
     private static let draws = 8
 
     /// Whether a member has passed its checks, and its host answers.
-    mutating func isHealthy(_ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext) -> Bool {
+    mutating func isHealthy(
+        _ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext, countsStopped: Bool = true
+    ) -> Bool {
         if pool.isMonitored, assumed != nil { depend(on: .health(of: member.identity, pool: own)) }
         if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
-        return translating.acceptsLostHosts || !isOnLostHost(member, from: place.inPort)
+        return translating.acceptsLostHosts || !isOnLostHost(member, from: place.inPort, countsStopped: countsStopped)
     }
 
     private func name(_ member: MemberRecord) -> String {

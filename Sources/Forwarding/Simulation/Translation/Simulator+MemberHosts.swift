@@ -11,16 +11,15 @@ extension Simulator {
     private static let routersToMember = 4
 
     /// Whether a member is behind a port of a host that doesn't answer, or whose node is stopped.
-    ///
-    /// - Parameter port: a port of the router that has the virtual address.
-    mutating func isOnLostHost(_ member: MemberRecord, from port: Int32) -> Bool {
+    /// `port` is any port of the router that has the VIP.
+    mutating func isOnLostHost(_ member: MemberRecord, from port: Int32, countsStopped: Bool = true) -> Bool {
         let index = exit(to: member.address, from: port)
         guard index >= 0 else { return false }
         let exit = portRecords[Int(index)]
         guard exit.attachment == .remote, exit.host >= 0 else { return false }
         let host = fabric.hosts[Int(exit.host)].tag
         depend(on: .path(host: host))
-        return !state.canReach(host) || state.isStopped(host)
+        return !state.canReach(host) || countsStopped && state.isStopped(host)
     }
 
     /// The only bound port by which a router's packets to an address leave; -1: it isn't known, or there are several.

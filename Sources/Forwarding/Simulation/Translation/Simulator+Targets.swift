@@ -88,7 +88,10 @@ extension Simulator {
     mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.isMonitored { depend(on: .health(of: member.identity, pool: own)) }
-        let isServing = member.state != .down && isHealthy(member, pool, own, place)
+        // A node's restart must not move UDP sessions. If it stays away, its tunnels go down.
+        let isServing =
+            member.state != .down
+            && isHealthy(member, pool, own, place, countsStopped: key.ipProtocol != IPProtocol.udp)
         // The next packet may open a new association.
         if !isServing, key.ipProtocol == IPProtocol.sctp { verdict.isCacheable = false }
         return isServing
