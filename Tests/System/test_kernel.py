@@ -44,7 +44,7 @@ def test_without_xfrm(script):
     case("Lab/frames.sh"),
     case("Lab/migrate.sh", MOST=100),
     case("Lab/sight.sh", "traffic"),
-    case("Lab/tracking.sh", ZONES="no", TABLE="own"),
+    case("Lab/tracking.sh", ZONES="no", TABLE="own", FLOWS=1000, COUNT=300),
 )
 def test_lab(script):
     script.run(prefix=UML, DATAPATH="kernel")

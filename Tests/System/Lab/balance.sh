@@ -75,10 +75,11 @@ sum=$((got[0] + got[1] + got[2]))
 echo "connections ${got[*]}"
 [ $sum -gt "$(bound "${LEAST:-1000}" 200)" ] || fail "$sum connections"
 # Connections that are under way when wrk ends aren't counted, and all of them may wait for the slowest member.
+# The shares of a busy client are statistical.
 for place in 0 1 2; do
     weight=$((place == 1 ? 2 : 1))
     awk -v got="${got[$place]}" -v want=$((sum * weight / 4)) -v uncounted=$at_once \
-        'BEGIN { off = got > want ? got - want : want - got; exit !(off <= 0.05 * want || off <= uncounted) }' ||
+        'BEGIN { off = got > want ? got - want : want - got; exit !(off <= 0.05 * want || off <= uncounted + 4 * sqrt(want)) }' ||
         fail "www$((place + 1)) got ${got[$place]} of $sum"
 done
 

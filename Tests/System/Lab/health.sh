@@ -176,10 +176,10 @@ becomes www 10.0.1.13:8081 ' up +answered with status 204'
 at shop/internet/client sh -c 'for n in $(seq 60); do curl -sS -m 5 http://203.0.113.10/; echo; done' | sort | uniq -c | tee "$work/out"
 grep -q www3 "$work/out" || fail "it got nothing when it was back"
 
-# When one dies under wrk, that costs the connections that were with it: five of fifteen, and none of the others' ten. (How many
+# When one dies under wrk, that costs the connections that were with it: about a third, and none of the others'. (How many
 # wrk counts says less: the kernel closes what a killed server served before it closes where it listens, and wrk comes again.)
 kept() { for number in 1 2; do at shop/web/www$number ss -Htn state established 'sport = :8081' | awk '$4 ~ /203\.0\.113\.99/ { print $3, $4 }'; done | sort; }
-at shop/internet/client wrk -t 1 -c 15 -d "$(bound 6 10)" --timeout "$(bound 2 5)" http://203.0.113.10/ >"$work/load" 2>&1 &
+at shop/internet/client wrk -t 1 -c 36  -d "$(bound 6 10)" --timeout "$(bound 2 5)" http://203.0.113.10/ >"$work/load" 2>&1 &
 load=$!
 sleep 2
 connected() { kept >"$work/before"; [ "$(wc -l <"$work/before")" -ge 10 ]; }
