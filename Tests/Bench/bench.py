@@ -473,20 +473,26 @@ def kernel_connections(options, work):
     # The guest has its modules elsewhere than modprobe looks for them, and nft can't load them itself.
     os.makedirs(f"{work}/root/lib")
     os.symlink("/usr/lib/uml/modules", f"{work}/root/lib/modules")
-    run("modprobe", "-d", f"{work}/root", "-a", "nft_ct", "nf_conntrack_bridge")
+    run("modprobe", "-d", f"{work}/root", "-a", "nft_ct")
     # The default of a host with more than 4 GB.
     run("sysctl", "-qw", "net.netfilter.nf_conntrack_max=262144", "net.netfilter.nf_conntrack_buckets=262144")
-    connections(options, work, "kernel", "kernel.hosts")
+    connections(options, work, "kernel", "kernel.hosts", has_nat=False)
+
+
+def kernel_balancing(options, work):
+    """In QEMU, because User-Mode Linux has neither conntrack zones nor nftables' NAT. A second is 10^9 instructions."""
+    connections(options, work, "kernel", "kernel.icount", is_emulated=True)
 
 
 def guest(options, part, seconds):
-    """Runs a part in User-Mode Linux. Its figures and failures are taken from its output as they come, so that a guest that is
+    """Runs a part in User-Mode Linux or QEMU. Its figures and failures are taken from its output as they come, so that a guest that is
     killed keeps what it has."""
     uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Kernel/uml")
-    process = subprocess.Popen(
-        [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
-         "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before],
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    command = [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
+               "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before]
+    if part == "kernel-balancing":
+        command = ["timeout", str(seconds), os.path.join(os.path.dirname(uml), "../Guests/run.sh"), options.selvage, "bench", part, options.tool, options.before]
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     failures = len(harness.FAILURES)
     try:
         for line in process.stdout:
@@ -507,7 +513,8 @@ def guest(options, part, seconds):
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
          "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
          "reach": reach}
-KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600)}
+KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
+                "kernel-balancing": (kernel_balancing, 2400)}
 
 
 def main():

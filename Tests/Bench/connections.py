@@ -2,7 +2,7 @@
 """New connections between two hosts, through firewalls that let only the client open them.
 
 Systems take short turns. Besides the rate, each row has the processor time of the whole computer for a connection, and the SYNs and
-SYN-ACKs that were lost or repeated. Through NAT and a virtual address, the peers' figures are those without translation.
+SYN-ACKs that were lost or repeated. The first peer is Linux routing over VXLAN, with conntrack and nftables' NAT.
 """
 import json
 import os
@@ -25,7 +25,7 @@ from harness import (
     run,
     wait_for,
 )
-from hosts import MACHINES, TRAFFIC, LinuxBridge, Selvage, Switch
+from hosts import MACHINES, TRAFFIC, UNDERLAY, Selvage, Switch, System
 from openvswitch import OpenVSwitch
 
 (_, CLIENT_MAC, CLIENT), (_, SERVER_MAC, SERVER) = MACHINES
@@ -35,7 +35,51 @@ NGINX = """daemon off; master_process off; pid {0}/nginx.pid; events {{ worker_c
 http {{ access_log off; keepalive_timeout 0; server {{ listen 80; return 200 hello; }} }}"""
 
 
-class Firewall(Selvage):
+class WithPool(System):
+    """Has two more servers behind a router, on the second host."""
+
+    def make_hosts(self):
+        super().make_hosts()
+        self.members = [f"{self.machines[1]}{number}" for number in (2, 3)]
+        for number, name in enumerate(self.members, 2):
+            machine(name, self.hosts[1], f"p{number}", f"0e:00:00:00:09:0{number}", f"10.0.9.{number}/24", "10.0.9.254")
+        run("ip", "-n", self.machines[0], "route", "add", "default", "via", "10.0.0.254")
+
+
+class LinuxRouting(WithPool):
+    name = "linux-routing"
+    FILTER = """table ip filter { chain forward { type filter hook forward priority 0; policy drop;
+        ct state established accept; ip saddr { 10.0.0.1, 10.0.7.0/24 } ct state new accept; }; }"""
+    NAT = """table ip nat {
+        chain in { type nat hook prerouting priority -100; ip daddr 10.0.8.1 dnat to numgen inc mod 2 map { 0: 10.0.9.2, 1: 10.0.9.3 }; }
+        chain out { type nat hook postrouting priority 100; tcp dport 8100-8199 snat to 10.0.7.100-10.0.7.107; }; }"""
+
+    def __init__(self, work, has_nat):
+        super().__init__("cl", work)
+        self.has_nat = has_nat
+
+    def start(self):
+        self.make_hosts()
+
+    def connect(self, tunnel):
+        # Each host answers ARP for all other workloads, with the MAC that generated frames are sent to.
+        for own, (port, _, address) in enumerate(MACHINES):
+            inside(self.hosts[own], "sh", "-ec", f"""
+                sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.proxy_arp=1
+                ip link set {port} address {MACHINES[1 - own][1]}; ip route add {address} dev {port}
+                ip link add tunnel type {tunnel} id 1 dstport 4789 local {UNDERLAY[own]} remote {UNDERLAY[1 - own]}
+                ip link set tunnel up; ip address add 10.1.0.{1 + own}/24 dev tunnel; ip route add default via 10.1.0.{2 - own}""")
+        for number in 2, 3:
+            run("ip", "-n", self.hosts[1], "route", "add", f"10.0.9.{number}", "dev", f"p{number}")
+
+    def secure(self):
+        for host in self.hosts:
+            inside(host, "nft", self.FILTER)
+        if self.has_nat:
+            inside(self.hosts[0], "nft", self.NAT)
+
+
+class Firewall(Selvage, WithPool):
     MANIFEST = """
 tunnel: {tunnel}
 hosts: {{ n1: {{ address: 192.0.2.1 }}, n2: {{ address: 192.0.2.2 }} }}
@@ -43,31 +87,29 @@ tenants:
   t:
     limits: {{ connections: 1000000, connectionsPerPort: 1000000, translations: 500000, translationsPerPort: 500000 }}
     securityGroups: {{ client: {{}}, server: {{ in: [{{ group: client }}] }} }}
-    pools: {{ www: {{ members: [{{ address: 10.0.9.2 }}] }} }}
+    pools: {{ www: {{ members: [{{ address: 10.0.9.2 }}, {{ address: 10.0.9.3 }}] }} }}
     bridges:
       b:
         ports:
           a: {{ host: n1, interface: pa, mac: "0e:00:00:00:00:0a", address: 10.0.0.1/24, security: client }}
           b: {{ host: n2, interface: pb, mac: "0e:00:00:00:00:0b", address: 10.0.0.2/24, security: server }}
-      far: {{ ports: {{ c: {{ host: n2, interface: pc, mac: "0e:00:00:00:00:0c", address: 10.0.9.2/24, security: server }} }} }}
+      far:
+        ports:
+          c: {{ host: n2, interface: p2, mac: "0e:00:00:00:09:02", address: 10.0.9.2/24, security: server }}
+          d: {{ host: n2, interface: p3, mac: "0e:00:00:00:09:03", address: 10.0.9.3/24, security: server }}
     routers:
       r:
         links: [{{ bridge: b, address: 10.0.0.254/24 }}, {{ bridge: far, address: 10.0.9.254/24 }}]
         nat: [{{ protocol: tcp, destinationPort: 8100-8199, action: "snat 10.0.9.100-10.0.9.107" }}]
-        vips: [{{ address: 10.0.8.1, port: 8200-8299, pool: www }}]
+        vips: [{{ address: 10.0.8.1, port: 8200-8299, pool: www }}, {{ address: 10.0.8.1, protocol: udp, port: [53, 8400-8499], pool: www }}]
 """
 
     def __init__(self, work, binary, datapath, name):
         super().__init__(work, binary, datapath, "c" + name[0])
-        self.name, self.far = name, f"c{name[0]}3-m"
-
-    def make_hosts(self):
-        super().make_hosts()
-        machine(self.far, self.hosts[1], "pc", "0e:00:00:00:00:0c", f"{FAR}/24", "10.0.9.254")
-        run("ip", "-n", self.machines[0], "route", "add", "default", "via", "10.0.0.254")
+        self.name = name
 
     def secure(self):
-        wait_for(lambda: reaches(self.machines[0], FAR), 20, "a path through the router")
+        """The manifest has the rules."""
 
 
 def processor_seconds():
@@ -80,12 +122,15 @@ def repeated_syns(place):
     return int(values[names.index("TCPSynRetrans")])
 
 
-def start(system):
+def start(system, with_servers):
     system.start()
     system.connect("vxlan")
     system.secure()
     client, server = system.machines
-    wait_for(lambda: reaches(client, SERVER), 20, f"a path through {system.name}")
+    targets = (SERVER, FAR, "10.0.9.3") if isinstance(system, WithPool) else (SERVER,)
+    wait_for(lambda: all(reaches(client, target) for target in targets), 20, f"a path through {system.name}")
+    if not with_servers:
+        return
     settings = Path(system.directory, "nginx.conf")
     settings.write_text(NGINX.format(system.directory))
     for command in ["nginx", "-e", "stderr", "-c", settings], [sys.executable, TRAFFIC, "serve"]:
@@ -101,13 +146,16 @@ def loads(tool):
         taken = json.loads(inside(system.machines[0], sys.executable, TRAFFIC, "connections", *arguments))
         return taken["per_second"], taken["lost"]
 
-    def exchanges(address, first_port):
+    def exchanges(address, first_port, *flags):
         def load(system, turn):
-            is_far = address != SERVER and isinstance(system, Firewall)
-            server, target = (system.far, address) if is_far else (system.machines[1], SERVER)
-            places = "--from", f"/run/netns/{system.machines[0]}", "--to", f"/run/netns/{server}"
-            port = str(first_port + turn)
-            return int(run(tool, "exchanges", *places, "--destination", target, "--port", port, "--seconds", "1")), 0
+            servers = system.machines[1:] if address == SERVER else system.members
+            places = f"--from=/run/netns/{system.machines[0]}", *(f"--to=/run/netns/{server}" for server in servers)
+            port = str(53 if first_port == 53 else first_port + turn)
+            count = int(run(tool, "exchanges", *places, *flags, "--destination", address, "--port", port, "--seconds", "1"))
+            if flags:
+                # Nodes write the rows of UDP exchanges afterwards. That belongs to this turn's processor time, not to the next turn.
+                time.sleep(2)
+            return count, 0
 
         return load
 
@@ -140,17 +188,20 @@ def loads(tool):
 
     return {
         "connections": exchanges(SERVER, 8000),
+        "connections.vip": exchanges(VIRTUAL, 8200),
         "connections.scanned": beside_scan,
         "connections.observed": observed,
         "connections.snat": exchanges(FAR, 8100),
-        "connections.vip": exchanges(VIRTUAL, 8200),
         "connections.http": requests,
         "newflows.vxlan": handshakes,
+        "connections.vip.dns": exchanges(VIRTUAL, 53, "--udp"),
+        # Last, because its entries and rows stay for three minutes.
+        "connections.vip.udp": exchanges(VIRTUAL, 8400, "--udp"),
     }
 
 
 def measure(system, load, turn):
-    places = (*system.machines, system.far) if isinstance(system, Firewall) else system.machines
+    places = (*system.machines, *system.members) if isinstance(system, WithPool) else system.machines
     repeated = sum(map(repeated_syns, places))
     began = processor_seconds()
     count, lost = load(system, turn)
@@ -158,24 +209,29 @@ def measure(system, load, turn):
     return count, microseconds, lost + sum(map(repeated_syns, places)) - repeated
 
 
-def connections(options, work, datapath="userspace", prefix="hosts"):
+def connections(options, work, datapath="userspace", prefix="hosts", has_nat=True, is_emulated=False):
+    """An emulated guest runs only the loads that need no other programs."""
     work = f"{work}/connections"
-    systems = [Firewall(work, options.selvage, datapath, "selvage"), LinuxBridge(work)]
+    systems = [Firewall(work, options.selvage, datapath, "selvage"), LinuxRouting(work, has_nat)]
     if options.before:
         systems.append(Firewall(work, options.before, datapath, "before"))
     if OpenVSwitch.missing():
         note("no peer: openvswitch-switch missing")
-    else:
+    elif not is_emulated:
         # With the kernel's datapath it needs conntrack zones, which User-Mode Linux lacks.
         systems.append(Switch(work, "netdev"))
     for system in systems:
-        start(system)
+        start(system, not is_emulated)
     for name, load in loads(options.tool).items():
+        needs_nat = "snat" in name or "vip" in name
+        if needs_nat and not has_nat or is_emulated and not needs_nat and name != "connections":
+            continue
+        able = [system for system in systems if isinstance(system, WithPool) or not needs_nat]
         taken = defaultdict(list)
         for turn in range(2 * options.runs - 1):
-            for system in systems:
+            for system in able:
                 with attempt(f"{prefix}.{name} of {system.name}"):
                     taken[system].append(measure(system, load, turn))
         for column, (suffix, unit, summary) in enumerate([("", "1/s", middle), (".cpu", "us", middle), (".lost", "SYNs", sum)]):
-            ours, *peers = ((system.name, summary(row[column] for row in taken[system])) for system in systems)
+            ours, *peers = ((system.name, summary(row[column] for row in taken[system])) for system in able)
             result(f"{prefix}.{name}{suffix}", ours[1], unit, others=peers)

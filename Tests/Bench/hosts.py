@@ -89,16 +89,6 @@ tenants:
 class LinuxBridge(System):
     """A bridge on each host with the machine's port and a VXLAN or gretap device."""
     name = "linux-bridge"
-    RULES = """
-table {family} hosts {{
-    chain forward {{
-        type filter hook forward priority 0; policy drop;
-        {arp}
-        ct state established accept
-        ip saddr 10.0.0.1 ct state new accept
-    }}
-}}
-"""
 
     def __init__(self, work):
         super().__init__("hb", work)
@@ -117,22 +107,6 @@ table {family} hosts {{
             run("ip", "-n", host, "link", "del", "tunnel", check=False)
             run("ip", "-n", host, "link", "add", "tunnel", "type", *kind, "local", local, "remote", remote)
             run("ip", "-n", host, "link", "set", "tunnel", "master", "br0", "up")
-
-    def secure(self):
-        for host in self.hosts:
-            try:
-                self.filter(host, "bridge", "ether type arp accept")
-            except RuntimeError:
-                # This kernel has no connection tracking for bridges: br_netfilter passes their packets to IPv4's.
-                self.name = "linux-bridge, br_netfilter"
-                inside(host, "sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=1")
-                self.filter(host, "ip", "")
-
-    def filter(self, host, family, arp):
-        file = os.path.join(self.directory, "rules")
-        with open(file, "w") as out:
-            out.write(self.RULES.format(family=family, arp=arp))
-        inside(host, "nft", "-f", file)
 
 
 class Switch(System):

@@ -7,30 +7,22 @@ import Linux
 struct ExchangesCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "exchanges")
     @Option var from: String
-    @Option var to: String
+    @Option(help: "The namespace of a server. May be repeated.") var to: [String]
+    @Flag(help: "One request and one reply from each new socket.") var udp = false
     @Option var destination: String
     @Option var port: UInt16 = 8080
     @Option var seconds = 2.0
 
     func run() throws {
-        guard ConnectionsCommand.enter(to), let listener = open("0.0.0.0", by: bind), listen(listener, 128) == 0,
-            ConnectionsCommand.enter(from)
-        else { throw ValidationError("can't listen in \(to) and connect from \(from)") }
-        _ = try NamedThread("server") {
-            var byte: UInt8 = 0
-            while true {
-                let connection = accept(listener, nil, nil)
-                if read(connection, &byte, 1) == 1 { write(connection, &byte, 1) }
-                close(connection)
-            }
-        }
+        try to.forEach(serve)
+        guard ConnectionsCommand.enter(from) else { throw ValidationError("can't connect from \(from)") }
         let end = monotonicNanoseconds() + UInt64(seconds * 1e9)
         var (count, byte) = (0, UInt8(0))
         while monotonicNanoseconds() < end {
             // The server closes first, so that the client's ports are free at once.
             guard let server = open(destination, by: connect), write(server, &byte, 1) == 1,
                 read(server, &byte, 1) == 1,
-                read(server, &byte, 1) == 0
+                udp || read(server, &byte, 1) == 0
             else { throw SystemError(errno, "talk to \(destination) after \(count) connections") }
             close(server)
             count += 1
@@ -38,8 +30,29 @@ struct ExchangesCommand: ParsableCommand {
         print(count)
     }
 
+    private func serve(in namespace: String) throws {
+        guard ConnectionsCommand.enter(namespace), let listener = open("0.0.0.0", by: bind),
+            udp || listen(listener, 128) == 0
+        else { throw ValidationError("can't listen in \(namespace)") }
+        _ = try NamedThread("server") { [udp] in
+            var (byte, client, length) = (UInt8(0), sockaddr(), socklen_t(MemoryLayout<sockaddr>.size))
+            while udp {
+                if recvfrom(listener, &byte, 1, 0, &client, &length) == 1 {
+                    sendto(listener, &byte, 1, 0, &client, length)
+                }
+            }
+            while true {
+                let connection = accept(listener, nil, nil)
+                if read(connection, &byte, 1) == 1 { write(connection, &byte, 1) }
+                close(connection)
+            }
+        }
+    }
+
     private func open(_ address: String, by call: (Int32, UnsafePointer<sockaddr>?, socklen_t) -> Int32) -> Int32? {
-        let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let socket = Glibc.socket(AF_INET, Int32((udp ? SOCK_DGRAM : SOCK_STREAM).rawValue), 0)
+        var timeout = timeval(tv_sec: 5, tv_usec: 0)
+        if udp { setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &timeout, socklen_t(MemoryLayout<timeval>.size)) }
         var one: Int32 = 1
         setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &one, 4)
         return withUnsafeBytes(of: ConnectionsCommand.address(address, port)) { bytes in
