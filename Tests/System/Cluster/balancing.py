@@ -302,6 +302,7 @@ def churn(lan):
         try:
             while not any(client.done() for client in clients):
                 for what in rng.sample(list(steps), len(steps)):
+                    # The pauses only pace the disturbances. No check waits by them.
                     time.sleep(rng.uniform(0.5, 2))
                     wait_for(lambda: all(lan.get(name, "/readyz")[0] == 200 for name in names), 60, "all nodes")
                     steps[what](rng.choice("ab"))

@@ -44,8 +44,8 @@ struct Tracer {
         } catch {
             throw .unanswerable(error.description)
         }
-        let stranger = Self.stranger(description.destination.family)
-        if port.kind == .router, let source = description.source ?? stranger {
+        let client = Self.sampleClient(description.destination.family)
+        if port.kind == .router, let source = description.source ?? client {
             // The port's MAC and addresses are the router's, and the sender is somebody beyond it.
             let frame = description.frame(
                 etherSource: description.etherSource ?? Self.strangerMAC(at: port),
@@ -68,7 +68,7 @@ struct Tracer {
     static let outside = "outside"
 
     /// An address that is reserved for documentation (RFC 5737, RFC 3849).
-    private static func stranger(_ family: AddressFamily) -> IPAddress? {
+    private static func sampleClient(_ family: AddressFamily) -> IPAddress? {
         IPAddress(family == .ipv4 ? "198.51.100.200" : "2001:db8:ffff::200")
     }
 
@@ -78,7 +78,7 @@ struct Tracer {
         do { description = try PacketDescription(parsing: text) } catch { throw .unanswerable(error.description) }
         let (topology, source) = (
             agent.topology,
-            description.source ?? Self.stranger(description.destination.family) ?? description.destination
+            description.source ?? Self.sampleClient(description.destination.family) ?? description.destination
         )
         var layout = PacketLayout()
         let request = description.frame(etherSource: Transit.hostMAC, etherDestination: Transit.mac, source: source)
