@@ -18,8 +18,9 @@ struct GetCommand: ReportingCommand {
             """)
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.") var kind: String
-    @Argument(help: "The object, as tenant/device/port, tenant/device or a name.") var name: String?
+    @Argument(help: "The kind.", completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
+    @Argument(help: "The object: tenant/device/port, tenant/device, or a unique end of that.", completion: .objectNames)
+    var name: String?
     @Option(help: "Only this tenant's objects.") var tenant: String?
     @Option(help: "Only ports of this device.") var device: String?
     @Option(help: "Only ports on this host.") var host: String?
@@ -68,8 +69,8 @@ struct DescribeCommand: ReportingCommand {
         commandName: "describe", abstract: "Show one object and its related objects.")
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.") var kind: String
-    @Argument(help: "The object.") var name: String
+    @Argument(help: "The kind.", completion: .objectKinds) var kind: String
+    @Argument(help: "The object.", completion: .objectNames) var name: String
     @Flag(help: "Read the node's local state.") var stale = false
 
     func perform() async throws {

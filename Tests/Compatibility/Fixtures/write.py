@@ -64,7 +64,7 @@ UNSAID = {
 NOT_STORED = (
     "/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces", "/v1/capture", "/v1/leases",
     "/v1/map", "/v1/observe", "/v1/overview", "/v1/port-status", "/v1/reach", "/v1/routes", "/v1/rule-counts", "/v1/search",
-    "/v1/session", "/v1/traffic", "/v1/vips")
+    "/v1/session", "/v1/traffic", "/v1/vips", "/v1/workloads")
 # Joins a group of each family and stays in it.
 JOIN = """
 import socket, struct, time

@@ -10,9 +10,9 @@ import Wire
 struct MapEndpoints {
     let node: any ReplicatedNode
     /// Runs a job on a thread that may block.
-    let run: @Sendable (Caller, _ list: @escaping @Sendable (PortFacts) throws -> Reply) async throws -> Reply
+    let run: @Sendable (Call, _ list: @escaping @Sendable (PortFacts) throws -> Reply) async throws -> Reply
 
-    var all: [Endpoint] { [map, search] }
+    var all: [Endpoint] { [map, search, workloads] }
 
     private var map: Endpoint {
         list("map", "Routers and bridges, with their links and the states of their ports.", [.tenant]) {
@@ -36,7 +36,7 @@ struct MapEndpoints {
         }
     }
 
-    private func list<Result: Codable & Sendable>(
+    func list<Result: Codable & Sendable>(
         _ name: String, _ summary: String, _ parameters: [Endpoint.Parameter],
         _ answer: @escaping @Sendable (Call, ClusterState, PortFacts) throws -> Result
     ) -> Endpoint {
@@ -45,7 +45,7 @@ struct MapEndpoints {
             parameters: parameters,
             answers: [.init(status: 200, text: "The answer.", schema: Schema(of: Result.self))], problems: [403, 503]
         ) { [self] call in
-            try await run(call.caller) { try .json(try answer(call, node.replica.state, $0)) }
+            try await run(call) { try .json(try answer(call, node.replica.state, $0)) }
         }
     }
 }

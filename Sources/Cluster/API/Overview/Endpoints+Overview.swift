@@ -30,9 +30,9 @@ struct OverviewEndpoints {
     }
 
     var all: [Endpoint] {
-        let lists = MapEndpoints(node: node) { caller, list in
-            let hosts = await poller.statesAtOnce()
-            return try await node.reports.threads.search(for: caller.role, on: .lists) { try list(facts(hosts)) }
+        let lists = MapEndpoints(node: node) { call, list in
+            let hosts = try await call.flag("fresh") ? poller.freshStates() : poller.statesAtOnce()
+            return try await node.reports.threads.search(for: call.caller.role, on: .lists) { try list(facts(hosts)) }
         }
         return [session, overview, traffic] + lists.all
     }

@@ -63,10 +63,18 @@ actor HostPoller {
 
     func states() async throws -> HostStates {
         if let last, last.time + Self.pause > .now { return last.states }
-        let round = round ?? Task { try await ask() }
-        self.round = round
+        let round = currentRound()
         if let last, last.time + Self.lifetime > .now { return last.states }
         return try await round.value
+    }
+
+    /// For a client that asks once, and so wouldn't see a cached state being corrected.
+    func freshStates() async throws -> HostStates { try await currentRound().value }
+
+    private func currentRound() -> Task<HostStates, any Error> {
+        let round = round ?? Task { try await ask() }
+        self.round = round
+        return round
     }
 
     private func ask() async throws -> HostStates {

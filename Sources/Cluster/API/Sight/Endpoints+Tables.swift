@@ -13,7 +13,7 @@ import Wire
 struct TableEndpoints {
     let node: any NodeInterface
 
-    private static let mostRows = 10_000
+    static let mostRows = 10_000
 
     var all: [Endpoint] {
         [
@@ -42,9 +42,7 @@ struct TableEndpoints {
         ) { [node] call in
             let (tenant, device) = (try call.tenant, call.query["device"])
             return try await node.search(for: call.caller) {
-                let all = rows(node.reports) {
-                    tenant ?? $0.tenant == $0.tenant && [nil, $0.name, "\($0)"].contains(device)
-                }
+                let all = rows(node.reports) { $0.matches(tenant: tenant, device: device) }
                 return TableAnswer(items: Array(all.prefix(Self.mostRows)), count: all.count)
             }
         }
@@ -143,5 +141,12 @@ struct TableEndpoints {
                 router: "\(router.path)", address: address, protocol: IPProtocol.name(of: ipProtocol),
                 ports: ports.map(\.description), pool: "\(path)", members: members)
         }
+    }
+}
+
+extension DevicePath {
+    /// Applies the filters of a table. `device` may omit the tenant.
+    func matches(tenant: String?, device: String?) -> Bool {
+        [nil, self.tenant].contains(tenant) && [nil, name, description].contains(device)
     }
 }

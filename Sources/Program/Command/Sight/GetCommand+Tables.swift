@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import ArgumentParser
+import Topology
 
 extension GetCommand {
-    /// Lists routes, leases, VIPs or published ports. Returns false for other kinds.
+    /// What `get` lists besides objects.
+    static let tables = ["workloads", "nodes", "routes", "leases", "vips", "published"]
+
+    /// Lists workloads, routes, leases, VIPs or published ports. Returns false for other kinds.
     func showTable() async throws -> Bool {
         switch kind {
+        case "workload", "workloads": try await showWorkloads()
         case "route", "routes":
             try await show("routes", ["ROUTER", "TO", "FROM", "VIA", "PORT", "ORIGIN", "WEIGHT"]) {
                 (route: RouteAnswer) in
@@ -50,6 +55,22 @@ extension GetCommand {
         return true
     }
 
+    private func showWorkloads() async throws {
+        var port: PortPath?
+        if let name {
+            port = PortPath(try await Objects.resolve(name, of: Port.kind, client, tenant: tenant, stale: true))
+        }
+        let answer = try await client.workloads(
+            ["tenant": tenant, "device": port?.device.description ?? device, "host": host])
+        let items = answer.items.filter { port == nil || $0.port == port?.description }
+        if items.isEmpty {
+            if let port { throw Complaint("\(port): no such workload: see selvage get workloads", ExitStatus.notFound) }
+            try await checkFilters()
+        }
+        try output.show(items) { output.table(items) }
+        answer.noteOmittedRows()
+    }
+
     private func show<Item: Codable & Sendable>(
         _ table: String, _ header: [String], none: String? = nil, _ rows: (Item) -> [[String]]
     )
@@ -62,8 +83,12 @@ extension GetCommand {
             "GET", "/v1/\(table)", query: given(["tenant": tenant, "device": filtered.device]))
         if answer.items.isEmpty, filtered.device?.contains("/") != false { try await filtered.checkFilters() }
         try output.show(answer.items) { output.table(header, answer.items.flatMap(rows), none: none ?? "no \(table)") }
-        if answer.count > answer.items.count {
-            note("\(answer.count - answer.items.count) more were left out: use --tenant or --device")
-        }
+        answer.noteOmittedRows()
+    }
+}
+
+extension TableAnswer {
+    fileprivate func noteOmittedRows() {
+        if count > items.count { note("\(count - items.count) more were left out: use --tenant or --device") }
     }
 }
