@@ -17,10 +17,11 @@ package struct TraceAnswer: Codable, Sendable {
     package var detours: [TraceDetour]
     /// Traces of the packets in `detours`, in order.
     package var next: [TraceAnswer] = []
+    package var denial: TraceDenial?
 
     package init(
         host: String, revision: UInt64, steps: [[String]], verdict: String, match: [[String]], flow: String,
-        egress: [String], detours: [TraceDetour]
+        egress: [String], detours: [TraceDetour], denial: TraceDenial? = nil
     ) {
         self.host = host
         self.revision = revision
@@ -30,6 +31,7 @@ package struct TraceAnswer: Codable, Sendable {
         self.flow = flow
         self.egress = egress
         self.detours = detours
+        self.denial = denial
     }
 }
 

@@ -202,4 +202,5 @@ package struct TraceLine: Sendable, Equatable {
     /// Name of the device or port.
     package var object: String
     package var text: String
+    package var denial: Denial?
 }

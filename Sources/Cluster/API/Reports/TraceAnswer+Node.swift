@@ -15,6 +15,9 @@ extension TraceAnswer {
             .init("flow", .string(), required: true, "The flow for such packets, in words."),
             .init("egress", Schema(of: [String].self), required: true, "The hosts that it is sent to."),
             .init("detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from services."),
+            .init(
+                "denial", Schema(of: TraceDenial.self), "Where a new rule would allow the packet, and its fields there."
+            ),
         ]
         return .object(
             properties + [

@@ -213,7 +213,7 @@ struct Tracer {
             host: agent.host, revision: topology.revision,
             steps: steps, verdict: outcome.description,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
-            egress: egress(verdict), detours: detours(verdict, frame))
+            egress: egress(verdict), detours: detours(verdict, frame), denial: TraceDenial(verdict, in: topology))
     }
 
     /// `nil` unless the packet leaves by a router's way out on this host.

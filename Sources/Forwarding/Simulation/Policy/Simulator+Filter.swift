@@ -32,9 +32,11 @@ extension Simulator {
         case .accept, .end, .translate: return true
         case .drop:
             drop(.filtered, at: port)
+            if isTracing { noteDenial(by: chain, at: port) }
             return false
         case .reject:
             drop(.filterRejected, at: port)
+            if isTracing { noteDenial(by: chain, at: port) }
             reject(at: port, place, packet)
             return false
         }

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import Fabric
+import Simulation
+import Topology
+import Wire
+
+extension TraceDenial {
+    /// Returns `nil` unless a new rule can help.
+    init?(_ verdict: Verdict, in topology: Topology) {
+        guard verdict.drop == .filtered || verdict.drop == .filterRejected,
+            let denial = verdict.trace.compactMap(\.denial).first
+        else { return nil }
+        let tuple = denial.tuple
+        self.init(
+            list: "rules", objects: ["\(denial.rule.listName.path)"], rule: denial.rule.rule,
+            protocol: IPProtocol.name(of: tuple.ipProtocol), source: "\(tuple.source)",
+            destination: "\(tuple.destination)")
+        switch tuple.ipProtocol {
+        case IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp: port = tuple.destinationPort
+        // Flow keys hold the ICMP type in place of the source port.
+        case IPProtocol.icmp, IPProtocol.icmpv6: icmpType = tuple.sourcePort
+        default: break
+        }
+        guard case .securityGroups(let path, let isIngress) = denial.filter else { return }
+        list = isIngress ? "in" : "out"
+        objects = Self.groups(of: path, isIngress: isIngress, in: topology).map(\.description)
+        if objects.isEmpty { return nil }
+    }
+
+    private static func groups(of path: PortPath, isIngress: Bool, in topology: Topology) -> [DevicePath] {
+        guard let port = topology.ports[path] else { return [] }
+        let tenant = path.device.tenant
+        // A group's first `out` rule would block all other egress of its members.
+        let groups = topology.security(of: port).map { DevicePath(tenant: tenant, name: $0) }
+            .filter { isIngress || topology.securityGroups[$0]?.outward.isEmpty == false }
+        guard groups.count > 1 else { return groups }
+        var sizes: [String: Int] = [:]
+        for bridge in topology.keys(of: Bridge.kind, tenant: tenant) {
+            for name in topology.ports.ports(of: bridge.path).flatMap(topology.security) {
+                sizes[name, default: 0] += 1
+            }
+        }
+        return groups.sorted { (sizes[$0.name] ?? 0, $0) < (sizes[$1.name] ?? 0, $1) }
+    }
+}

@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/// Where a new rule would allow a dropped packet, and the packet as that rule would see it.
+package struct TraceDenial: Codable, Sendable {
+    /// `in` or `out` of a security group, or `rules` of a chain.
+    package var list: String
+    /// The chain, or the security groups that could take the rule, the smallest group first.
+    package var objects: [String]
+    /// The ID of the rule that dropped the packet.
+    package var rule: String
+    package var `protocol`: String
+    package var source: String
+    package var destination: String
+    /// The destination port.
+    package var port: UInt16?
+    package var icmpType: UInt16?
+
+    package init(list: String, objects: [String], rule: String, protocol: String, source: String, destination: String) {
+        self.list = list
+        self.objects = objects
+        self.rule = rule
+        self.protocol = `protocol`
+        self.source = source
+        self.destination = destination
+    }
+}
