@@ -95,6 +95,7 @@ let modelLayer: [Target] = [
     target("Model/Topology", ["Fields", "Wire", hashTrees], compact),
     target("Model/Manifest", ["CYAML", "Fields", "Topology", "Wire"], small),
     target("Model/Machines", ["Fields", "Topology", "Wire"], small),
+    target("Model/Editing", ["Fields", "Machines", "Manifest", "Topology", "Wire"], small),
 ]
 
 /// The packets of one host: their simulation, flows and state, and the services on their path.
@@ -157,9 +158,10 @@ let clusterLayer: [Target] = [
     target(
         "Cluster/API",
         [
-            "Agent", "Answers", "Consensus", "Console", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric",
-            "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Log", "Machines", "Manifest",
-            "Netlink", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
+            "Agent", "Answers", "Consensus", "Console", "Datapath", "Diagnosis", "Editing", "Encryption", "Endpoints",
+            "Fabric", "Fields", "FlowState", "FlowTables", "Gateway", "Gossip", "HTTP", "Linux", "Log", "Machines",
+            "Manifest", "Netlink", "Reachability", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            nioPosix,
         ], small),
 ]
 
@@ -203,9 +205,9 @@ let programLayer: [Target] = [
     target(
         "Program/Command",
         [
-            "Answers", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Endpoints", "Fields", "Founding",
-            "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink", "Reachability", "Store", "TLS",
-            "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
+            "Answers", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Editing", "Endpoints", "Fields",
+            "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink", "Reachability",
+            "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .executableTarget(
         name: "selvage",

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
+import Editing
 import Endpoints
 import Fields
 import FoundationEssentials
@@ -15,7 +16,7 @@ struct ChangeEndpoints {
     let node: any ReplicatedNode
     let events = WatchEvents()
 
-    var all: [Endpoint] { [transaction, apply, export, watch] }
+    var all: [Endpoint] { [transaction, apply, edits, export, watch] }
 
     private static func key(_ item: Value) throws(APIError) -> ObjectKey {
         let (kind, name) = (item["kind"]?.text ?? "", item["name"]?.text ?? "")
@@ -71,11 +72,11 @@ struct ChangeEndpoints {
             method: .post, path: "/v1/apply", id: "apply", tag: "changes",
             summary: "Update tenants to match a manifest.", access: .known,
             parameters: [
-                .query("dryRun", .boolean, "Show the changes without applying them."),
+                .dryRun,
                 .query("dry-run", .boolean, "Another name of `dryRun`."),
-                .query(
-                    "confirm", .integer(1...86_400),
-                    "Take the change back after so many seconds, unless it is confirmed."),
+                .confirm,
+                .query("merge", .boolean, "Add the manifest to the existing objects, and remove nothing."),
+                .query("allowDisconnect", .boolean, "Delete ports that are in use, even in a protected tenant."),
                 .query(
                     "base", .string(),
                     "`Selvage-Base` of the export that was edited, or `new`: refuse if the tenant differs by now."),
@@ -91,17 +92,19 @@ struct ChangeEndpoints {
             // Refuse viewers before parsing the manifest. A lab's manifest concerns all tenants.
             if try call.caller.role == .viewer || call.flag("lab") { try call.mayWrite(nil) }
             let text = ManifestFile.text(of: call.body.bytes)
-            let trial = try call.number("confirm", 1...86_400).map {
-                Trial(seconds: UInt32($0), tenant: call.caller.tenant)
-            }
             let keep = try call.flag("keep")
-            let answer = try await PlanAnswer(for: call, on: node) { draft in
+            let (merges, isLab) = (try call.flag("merge"), try call.flag("lab"))
+            if merges, isLab || call.query["base"] != nil {
+                throw APIError.badRequest("merge can't be combined with lab or base")
+            }
+            let answer = try await PlanAnswer(for: call, on: node, impact: isLab ? .never : .inDryRun) { draft in
+                draft.honorsProtection = try !isLab && !call.flag("allowDisconnect")
+                if merges { return try ChangeEndpoints.merge(text, call, &draft) }
                 let (plan, note) = try ChangeEndpoints.plan(text, call, draft.state, keep)
                 draft.isValidated = !keep
                 for item in plan.items {
                     if let object = item.object { draft.put(object) } else { draft.delete(item.key) }
                 }
-                if let trial, plan.items.contains(where: \.isVisible) { draft.add(.beginTrial(trial)) }
                 let items = plan.items.filter(\.isVisible).map { item in
                     let lost = item.action == .delete ? draft.topology[item.key]?.as(Port.self)?.binding : nil
                     let forgone =
@@ -144,13 +147,7 @@ struct ChangeEndpoints {
                 text, file: file, known: state.topology, includesLab: isLab, deletes: !keep && !isLab,
                 author: call.caller.tenant, parsed: parsed)
         } catch {
-            throw APIError(
-                422, "invalid", "Invalid manifest", "\(error)",
-                problems: error.items.map {
-                    Problem(
-                        file + ($0.line > 0 ? ":\($0.line):\($0.column)" : "")
-                            + ($0.object.isEmpty ? "" : ": \($0.object)"), $0.reason, remedy: $0.remedy)
-                })
+            throw APIError(error)
         }
         // Even where nothing would change: that answer would confirm a guess about another tenant.
         for tenant in manifest.tenants { try call.mayWrite(tenant) }
@@ -173,28 +170,10 @@ struct ChangeEndpoints {
                 "keep the link, as selvage export shows it; or as an operator: selvage delete port \(item.key.name) --cascade"
             )
         }
-        var notes = plan.items.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
-            "this changes the tunnels of all tenants: \($0.key), \($0.changes.joined(separator: ", "))"
-        }
-        if !notes.isEmpty {
-            notes += Set(manifest.topology.hosts.keys.flatMap(manifest.topology.tunnelWarnings)).sorted().map {
-                "warning: \($0)"
-            }
-            if try !call.flag("wait"), manifest.topology.zones.values.contains(where: { $0.afterNextStep != nil }) {
-                notes.append(
-                    "encryption is switched in steps that need all nodes: selvage tunnels shows when it is done")
-            }
-        }
-        for item in plan.items {
-            guard let host = item.object?.as(Host.self), state.node(named: host.name) != nil,
-                let old = state.topology.hosts[host.name]?.tunnelAddresses
-            else { continue }
-            for (zone, address) in host.tunnelAddresses where old[zone] ?? address != address {
-                notes.append(
-                    "this moves the tunnels of \(host.name) to \(address): its machines are cut off unless it has that address"
-                )
-            }
-        }
+        var notes = tunnelNotes(
+            plan.items.filter { $0.key.tenant == nil }.map {
+                ObjectChange(key: $0.key, before: state.topology[$0.key], after: $0.object)
+            }, manifest.topology, call, state)
         notes += manifest.topology.warnings(of: tenants)
         if manifest.lab != nil {
             notes.append(
@@ -204,6 +183,35 @@ struct ChangeEndpoints {
         return (plan, notes.isEmpty || isLab ? nil : notes.joined(separator: "\n"))
     }
 
+    /// Warnings about changes of hosts and zones.
+    static func tunnelNotes(_ changes: [ObjectChange], _ after: Topology, _ call: Call, _ state: ClusterState)
+        -> [String]
+    {
+        var notes = changes.filter { $0.key.kind.layout == .mapWithDefault && $0.action == .update }.map {
+            "this changes the tunnels of all tenants: \($0.key), \($0.lines.joined(separator: ", "))"
+        }
+        if !notes.isEmpty {
+            notes += Set(after.hosts.keys.flatMap(after.tunnelWarnings)).sorted().map {
+                "warning: \($0)"
+            }
+            if call.query["wait"] != "true", after.zones.values.contains(where: { $0.afterNextStep != nil }) {
+                notes.append(
+                    "encryption is switched in steps that need all nodes: selvage tunnels shows when it is done")
+            }
+        }
+        for change in changes {
+            guard let host = change.after?.as(Host.self), state.node(named: host.name) != nil,
+                let old = state.topology.hosts[host.name]?.tunnelAddresses
+            else { continue }
+            for (zone, address) in host.tunnelAddresses where old[zone] ?? address != address {
+                notes.append(
+                    "this moves the tunnels of \(host.name) to \(address): its machines are cut off unless it has that address"
+                )
+            }
+        }
+        return notes
+    }
+
     private var export: Endpoint {
         Endpoint(
             method: .get, path: "/v1/export", id: "export", tag: "changes",
@@ -211,12 +219,17 @@ struct ChangeEndpoints {
             parameters: [
                 .query("tenant", .string(), "Only this tenant's devices."),
                 .query("managed", .boolean, "Include ports with an owner, as ordinary ports."), .stale,
+                .query(
+                    "kind", .string(values: ObjectKind.editable.map(\.name)),
+                    "With `name`: only the keys of one object, as `/v1/edits` sees them."),
+                .query("name", .string(), "The object. The response has its whole name in `Selvage-Name`."),
             ],
             answers: [.init(status: 200, text: "A manifest.", type: "application/yaml", schema: .any)],
             problems: [404, 503], effort: .long
         ) { [node] call in
             let tenant = try call.tenant
             let state = try await node.state(for: call)
+            if call.query["kind"] ?? call.query["name"] != nil { return try Self.exportObject(call, state.topology) }
             // An empty export would pass for a backup.
             if let tenant, call.caller.tenant == nil, case let known = state.topology.tenants, !known.contains(tenant) {
                 throw APIError(

@@ -43,9 +43,12 @@ extension Schemas {
         "Plan",
         [
             Property(
-                "impact", Schema(of: Impact.self), "In a dry run: the connections that become possible or impossible."),
+                "impact", Schema(of: Impact.self),
+                "For dry runs and edits: the connections that become possible or impossible."),
             Property("breaches", Schema(of: [Breach].self), "Expectations that it breaks, or makes undecidable."),
             Property("confirmSeconds", .integer(), "The time in which the change must be confirmed."),
+            Property("disconnects", .array(.string()), "The ports in use that it disconnects."),
+            Property("isProtected", .boolean, "In a dry run: whether the change needs `allowDisconnect`."),
             Property(
                 "items",
                 .array(

@@ -27,12 +27,16 @@ package struct PlanAnswer: Codable, Sendable {
     package var wait: WaitAnswer?
     /// Describes ignored parts of the manifest.
     package var note: String?
-    /// Only in a dry run.
+    /// Only for dry runs and edits.
     package var impact: Impact?
     /// The expectations that it breaks.
     package var breaches: [Breach]?
     /// Set if it is taken back unless confirmed.
     package var confirmSeconds: UInt32?
+    /// The ports in use that it disconnects.
+    package var disconnects: [String]?
+    /// In a dry run: whether the change needs `allowDisconnect`.
+    package var isProtected: Bool?
 
     package init(
         items: [Item], revision: UInt64, applied: Bool, wait: WaitAnswer? = nil, note: String? = nil,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
 import Machines
+import Manifest
 import Store
 import Topology
 
@@ -60,10 +61,19 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
     package init(_ error: any Error) {
         switch error {
         case let error as APIError: self = error
+        case let error as ManifestError:
+            self.init(
+                422, "invalid", "Invalid manifest", "\(error)",
+                problems: error.items.map {
+                    Problem(
+                        ($0.file ?? error.file) + ($0.line > 0 ? ":\($0.line):\($0.column)" : "")
+                            + ($0.object.isEmpty ? "" : ": \($0.object)"), $0.reason, remedy: $0.remedy)
+                })
         case let error as NameProblem: self.init(error.isAmbiguous ? .invalid : .notFound, [error.problem])
         case let error as MachineError:
             let failure: Outcome.Failure =
-                error.kind == .invalid ? .invalid : error.kind == .notFound ? .notFound : .refused
+                error.kind == .invalid
+                ? .invalid : error.kind == .notFound ? .notFound : error.kind == .conflict ? .conflict : .refused
             self.init(failure, [error.problem])
             type = error.kind.rawValue
         case ThreadUnavailable.full: self.init(503, "busy", "Too many requests at once", "\(error)")

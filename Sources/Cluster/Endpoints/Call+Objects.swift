@@ -15,7 +15,8 @@ extension Call {
         return result
     }
 
-    private func check(_ reading: Reading) throws(APIError) {
+    /// Throws the mistakes of a reading, if it has any.
+    package func check(_ reading: Reading) throws(APIError) {
         if reading.mistakes.isEmpty { return }
         throw APIError(
             .invalid,

@@ -99,6 +99,9 @@ extension Endpoint.Parameter {
     package static let wait = query(
         "wait", .boolean, "Answer when all running nodes have applied the change, or on timeout.")
     package static let waitSeconds = query("waitSeconds", .integer(1...300), "Timeout in seconds. Default: 10.")
+    package static let dryRun = query("dryRun", .boolean, "Show the changes without applying them.")
+    package static let confirm = query(
+        "confirm", .integer(1...86_400), "Take the change back after so many seconds, unless it is confirmed.")
     package static let force = query("force", .boolean, "Make the change even if it breaks an expectation.")
     package static let lastEventID = Self(
         name: "Last-Event-ID", place: .header, schema: .integer(0...Int.max),

@@ -12,6 +12,12 @@ package struct Lease: Sendable, Hashable {
         self.client = client
         self.seconds = seconds
     }
+
+    /// The hash of a DHCP client's MAC, and in security groups also of its port. ``client`` has it with the lowest bit set.
+    package static func identity(of mac: MACAddress, _ family: AddressFamily, at port: Tag? = nil) -> UInt64 {
+        let identity = mix(mac.bits | (family == .ipv4 ? 1 << 48 : 1 << 49), 0x9e37_79b9_7f4a_7c15)
+        return port.map { mix(identity ^ $0.bits, 0x8ebc_6af0_9c88_c6e3) } ?? identity
+    }
 }
 
 extension Tag {

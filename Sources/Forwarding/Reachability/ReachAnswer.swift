@@ -61,7 +61,7 @@ package struct Impact: Codable, Sendable {
         connections: (Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
     ) {
         let topologies = [before.prepared(), after.prepared()]
-        let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind != Expectations.kind }
+        let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind.layout != .tenantField }
         let groups = keys.filter { $0.kind == SecurityGroup.kind }.map { Party.group($0.path) }
         // Changes of groups and machines concern only connections of these machines.
         let isLocal = keys.allSatisfy { key in

@@ -5,7 +5,8 @@ extension Form {
     package static func optional<W>(_ form: Form<W>) -> Form where T == W? {
         Form(
             form.syntax, form.schema, keys: form.keys, read: { form.read($0, $1).map(W?.some) },
-            write: { value, style in value.map { form.write($0, style) } ?? .null })
+            write: { value, style in value.map { form.write($0, style) } ?? .null }
+        ).matching(form.pattern)
     }
 
     package static func list<E>(_ form: Form<E>) -> Form where T == [E] {
@@ -22,7 +23,7 @@ extension Form {
             items.reserveCapacity(list.count)
             for index in 0..<list.count { items.append(write(list[index], style)) }
             return .array(items)
-        }
+        }.matching(form.pattern)
     }
 
     /// A list without order or repetitions. It is written sorted.
@@ -44,7 +45,7 @@ extension Form {
             let members = dictionary.map { Value.Member(key.write($0.key, style).words(), form.write($0.value, style)) }
             func order(_ member: Value.Member) -> (Int, String) { (known?.firstIndex(of: member.key) ?? 0, member.key) }
             return Value(.object(members.sorted { order($0) < order($1) }))
-        }
+        }.matching(form.pattern)
     }
 
     /// A record, or some of its `fields`.
@@ -84,9 +85,29 @@ extension Form {
         }
     }
 
+    /// For a list of records: an item with several values at `key` stands for one item for each value.
+    package func expanding(_ key: String) -> Form {
+        var form = self
+        form.read = { value, scope in
+            let items = value.items.flatMap { item -> [Value] in
+                // More would exceed the limit of any such list, and the plain reader reports them.
+                guard let values = item[key]?.items, (2...256).contains(values.count), item.members.count < 16 else {
+                    return [item]
+                }
+                return values.map { one in
+                    var copy = item
+                    copy[key] = one
+                    return copy
+                }
+            }
+            return read(Value(.array(items), at: value.position), scope)
+        }
+        return form
+    }
+
     /// Also accepts `false` for `off`, and `true` in place of the value that `on` returns.
     package func switched(off: T, on: @escaping (Scope) -> Value = { _ in [:] }) -> Form {
-        var form = showing("true, or \(syntax)")
+        var form = showing("true, or \(syntax)").matching(Schema.boolean.textPattern)
         form.read = { value, scope in
             if value.isObject || value.isArray { return read(value, scope) }
             guard let isOn = Form<Bool>.flag.read(value, scope) else { return nil }

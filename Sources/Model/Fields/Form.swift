@@ -7,6 +7,8 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
     package var schema: Schema
     /// The keys inside, if the values are records.
     package var keys: [Key] = []
+    /// An unanchored regular expression that all valid scalars match, ignoring case. Editors check manifests with it.
+    package private(set) var pattern: String?
     /// Returns `nil` after reporting a mistake.
     package var read: (Value, Scope) -> T?
     package var write: (T, Style) -> Value
@@ -37,7 +39,16 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
             scope.mistake(value, "\(scope.key) \(reason)", mistake?.remedy ?? "use \(syntax)")
             return nil
         }
-        return Form(syntax, schema, read: read, write: write)
+        return Form(syntax, schema, read: read, write: write).matching(schema.textPattern)
+    }
+
+    /// See ``Key/normalize``.
+    var normalize: @Sendable (Value, Scope) -> Value? { { read($0, $1).map { write($0, .manifest) } } }
+
+    package func matching(_ pattern: String?) -> Form {
+        var form = self
+        form.pattern = pattern
+        return form
     }
 
     /// A single value that is written as text.
@@ -78,18 +89,20 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
     /// The same form for another type.
     package func map<U>(read convert: @escaping (T) -> U, write back: @escaping (U) -> T) -> Form<U> {
         Form<U>(syntax, schema, keys: keys, read: { read($0, $1).map(convert) }, write: { write(back($0), $1) })
+            .matching(pattern)
     }
 
     /// The same form with another description.
     package func showing(_ syntax: String? = nil, schema: Schema? = nil) -> Form {
-        Form(syntax ?? self.syntax, schema ?? self.schema, keys: keys, read: read, write: write)
+        Form(syntax ?? self.syntax, schema ?? self.schema, keys: keys, read: read, write: write).matching(pattern)
     }
 
     /// Also accepts a word that stands for a special value.
     package func or(_ word: String, _ special: T) -> Form where T: Equatable {
         Form(
             "\(syntax), or \(word)", schema, read: { $0.text?.lowercased() == word ? special : read($0, $1) },
-            write: { $0 == special ? .string(word) : write($0, $1) })
+            write: { $0 == special ? .string(word) : write($0, $1) }
+        ).matching(pattern.map { "\($0)|\(word)" })
     }
 
     /// Refuses the values for which `isWrong` holds.
@@ -141,9 +154,25 @@ extension Form<Bool> {
 
 extension Form<String> {
     package static let string = checked("text") { _ in true }
-    package static let name = checked("a name", isValidName).showing(schema: .name(1))
+    package static let line = checked("one line of up to 256 bytes") {
+        $0.utf8.count <= 256 && !$0.utf8.contains { $0 < 32 }
+    }
+    package static let name = checked("a name", isValidName).showing(schema: .name(1)).matching(
+        Schema.name(1).textPattern)
 
     package static func checked(_ syntax: String, _ isValid: @escaping (String) -> Bool) -> Form {
         described(syntax) { isValid($0) ? $0 : nil }
+    }
+}
+
+extension Schema {
+    /// The default of ``Form/pattern``.
+    var textPattern: String? {
+        switch self {
+        case .boolean: "true|false|yes|no|on|off|up|down"
+        case .integer: "[+]?[0-9]+"
+        case .string(_, let words, _, let pattern): words?.joined(separator: "|") ?? pattern
+        default: nil
+        }
     }
 }

@@ -12,6 +12,24 @@ package struct Key: Sendable {
         case operatorsSet
     }
 
+    /// How the text of a field names other objects. A rename rewrites it.
+    package enum Mention: Sendable {
+        /// The name of one of the tenant's objects, after a prefix such as `jump `.
+        case name(kinds: [String], prefix: String = "")
+        /// `device`, `device/port` or `tenant/device/port`.
+        case path
+        /// The name of a port of the same device.
+        case ownPort
+        case expectation
+    }
+
+    /// The structure of a field's value in manifests.
+    package enum Shape: Sendable {
+        case scalar, list, record
+        /// Its keys are data, such as label names.
+        case map
+    }
+
     package var name: String
     package var apiName: String
     package var help: String
@@ -23,6 +41,10 @@ package struct Key: Sendable {
     package var usual: String
     /// Whether only operators see this field, or one inside it.
     package var hasSecrets: Bool
+    /// See ``Form/pattern``.
+    package let pattern: String?
+    /// Reads a manifest's value and writes it in its canonical spelling. Mistakes are reported to the scope.
+    package let normalize: @Sendable (Value, Scope) -> Value?
     /// The text that others see in place of this secret.
     package internal(set) var placeholder: String?
     /// `nil`: both dialects have the field.
@@ -37,6 +59,24 @@ package struct Key: Sendable {
     package var referent: String?
     /// Whether `apply` refuses the key without a value if that would remove items.
     package var keepsItems = false
+    package var mention: Mention?
+    /// Two items of a list are the same item if they agree in all fields that have this flag.
+    package var identifiesItem = false
+
+    package var shape: Shape {
+        switch schema {
+        // A required field that only the API has is the map key in manifests.
+        case .array: inner.contains { !$0.exists(in: .manifest) && !$0.requiredIn.isEmpty } ? .map : .list
+        case .map where inner.isEmpty: .map
+        default: inner.isEmpty ? .scalar : .record
+        }
+    }
+
+    /// Whether a manifest may have this value, as far as that doesn't depend on other objects.
+    package func accepts(_ value: Value) -> Bool {
+        let reading = Reading(.manifest)
+        return normalize(value, Scope(reading, "", path: "tenant/name")) != nil && reading.mistakes.isEmpty
+    }
 
     package func exists(in dialect: Dialect) -> Bool { onlyDialect == nil || onlyDialect == dialect }
     package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }

@@ -10,6 +10,8 @@ package enum Dialect: Sendable, CaseIterable {
 /// The reading of one document. It collects mistakes with their positions, so that the author sees all of them at once.
 package final class Reading {
     package let dialect: Dialect
+    /// The objects that short names and addresses are resolved against. Higher layers define its type.
+    package var context: AnyObject?
     package private(set) var mistakes: [(position: Value.Position, object: String, reason: String, remedy: String)] = []
     /// Positions of objects by their names in messages, for mistakes that are found after reading.
     private var positions = [String: Value.Position]()

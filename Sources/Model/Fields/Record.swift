@@ -192,7 +192,8 @@ package struct Spelling: Sendable {
         api == .lists ? .map(.array(.string())) : name.map { .named($0, keys.properties) } ?? .object(keys.properties)
     }
 
-    func expand(_ value: Value) -> Value {
+    /// The record that a single value or a body stands for.
+    package func expand(_ value: Value) -> Value {
         guard let key = body ?? (value.isObject ? nil : value.text.flatMap { shortByText?($0) } ?? short) else {
             return value
         }

@@ -22,7 +22,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     /// The items of a long list in words, if plans show them one by one.
     private(set) var items: ((Root) -> [String])?
     private let assign: (inout Root, Value, Scope) -> Void
-    private let copy: (inout Root, Root) -> Void
+    /// Copies the field from the second record.
+    package let copy: (inout Root, Root) -> Void
     private var label: String?
     private var needed: String?
     private var excluded: [String] = []
@@ -42,7 +43,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
         let usual = get(.blank)
         key = Key(
             name: name, apiName: name, help: help, syntax: form.syntax, schema: form.schema, inner: form.keys,
-            usual: form.write(usual, .manifest).words(), hasSecrets: form.keys.contains { $0.hasSecrets })
+            usual: form.write(usual, .manifest).words(), hasSecrets: form.keys.contains { $0.hasSecrets },
+            pattern: form.pattern, normalize: form.normalize)
         isSet = { get($0) != usual }
         write = { form.write(get($0), $1) }
         lines = { [(name, form.write(get($0), .manifest).words())] }
@@ -113,7 +115,13 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func since(_ format: UInt8) -> Self { with { $0.key.since = format } }
     package func changed(by access: Key.Access) -> Self { with { $0.key.access = access } }
     /// The values are names of the tenant's objects of a kind. For fields of objects, not of nested records.
-    package func naming(_ kind: String) -> Self { with { $0.key.referent = kind } }
+    package func naming(_ kind: String) -> Self { with { $0.key.referent = kind }.mentioning(.name(kinds: [kind])) }
+
+    /// Like ``naming(_:)`` for renames, but without the check that the objects exist. Also for nested records.
+    package func mentioning(_ mention: Key.Mention?) -> Self { with { $0.key.mention = mention } }
+
+    /// See ``Key/identifiesItem``.
+    package func identifyingItem() -> Self { with { $0.key.identifiesItem = true } }
     package func required(in dialects: [Dialect] = Dialect.allCases) -> Self {
         with { $0.key.requiredIn = dialects }.always()
     }

@@ -32,6 +32,7 @@ extension Form where T: FixedWidthInteger {
             let time = T(text) ?? Fields.milliseconds(in: text).flatMap { $0 % unit == 0 ? T(exactly: $0 / unit) : nil }
             return time.flatMap { range.contains($0) ? $0 : nil }
         }
-        return scalar(plain.syntax, plain.schema, parse: parse, write: plain.write)
+        return scalar(plain.syntax, plain.schema, parse: parse, write: plain.write).matching(
+            "[+0-9.]+ *(ms|s|m|min|h|d)?")
     }
 }

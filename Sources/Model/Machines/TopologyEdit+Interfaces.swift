@@ -100,7 +100,7 @@ extension TopologyEdit {
 
 extension Port {
     /// Whether a program made the port for one interface. A port with a UUID waits for its machine's next start.
-    package var endsWithInterface: Bool { owner != nil && uuid == nil }
+    package var endsWithInterface: Bool { owner != nil && uuid == nil && guest == nil }
 }
 
 extension Topology {

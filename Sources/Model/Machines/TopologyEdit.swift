@@ -12,6 +12,9 @@ package struct TopologyEdit: Sendable {
     /// The keys of the objects that differ from ``base``, in order.
     package var changed: [ObjectKey] { touched.filter { base[$0] != topology[$0] }.sorted() }
 
+    /// The number of objects that were written, changed or not.
+    package var touchedCount: Int { touched.count }
+
     package mutating func put(_ object: any ObjectType) {
         var object = TopologyObject(object)
         object.assignedKey = base[object.key]?.assignedKey ?? 0
@@ -31,6 +34,7 @@ package struct MachineError: Error, CustomStringConvertible {
     package enum Kind: String, Sendable {
         case invalid
         case notFound = "not-found"
+        case conflict
         case inUse = "in-use"
         case noFreeAddress = "no-free-address"
     }

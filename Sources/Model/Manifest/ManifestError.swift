@@ -17,9 +17,11 @@ package struct ManifestError: Error, Encodable, CustomStringConvertible {
         package var remedy: String
         /// Whether the YAML parser reported it.
         var isSyntaxError = false
+        /// Set if the manifest consists of several files.
+        package var file: String?
 
         private enum CodingKeys: String, CodingKey {
-            case line, column, object, reason, remedy
+            case line, column, object, reason, remedy, file
         }
     }
 
@@ -32,6 +34,7 @@ package struct ManifestError: Error, Encodable, CustomStringConvertible {
     package var description: String {
         var text = ""
         for item in items {
+            let file = item.file ?? file
             let place = item.line > 0 ? "\(file):\(item.line):\(item.column): " : "\(file): "
             let reason = item.object.isEmpty ? item.reason : "\(item.object): \(item.reason)"
             text += "\((place + reason).escapingControlCharacters)\n    \(item.remedy.escapingControlCharacters)\n"
@@ -66,7 +69,7 @@ extension Reading {
     func mistake(_ problem: Problem) { mistake(nil, problem.object, problem.reason, problem.remedy) }
 
     /// Throws the mistakes so far, if there are any.
-    func check(_ file: String, _ text: String) throws(ManifestError) {
+    package func check(_ file: String, _ text: String) throws(ManifestError) {
         if mistakes.isEmpty { return }
         let items = mistakes.map {
             ManifestError.Item($0.reason, $0.remedy, of: $0.object, at: $0.position)
@@ -103,6 +106,6 @@ extension ManifestError {
                 error.items[index].remedy = "put IPv6 addresses in quotes"
             }
         }
-        return error
+        return error.locatingFiles(in: lines)
     }
 }

@@ -233,7 +233,7 @@ extension ManifestReader {
         var expectation = Expectation(from: from, to: target, probe: .icmp, family: nil, reaches: reaches)
         while !words.isEmpty {
             let word = words.removeFirst()
-            switch word {
+            switch word.lowercased() {
             case "icmp": expectation.probe = .icmp
             case "ipv4": expectation.family = .ipv4
             case "ipv6": expectation.family = .ipv6
@@ -242,7 +242,7 @@ extension ManifestReader {
                     return wrong("\(word) needs a port")
                 }
                 words.removeFirst()
-                expectation.probe = word == "tcp" ? .tcp(port) : .udp(port)
+                expectation.probe = word.lowercased() == "tcp" ? .tcp(port) : .udp(port)
             case "at":
                 guard let path = words.first.flatMap({ place($0, plan) }) else { return wrong("at needs a machine") }
                 words.removeFirst()

@@ -119,7 +119,11 @@ package struct ManifestReader {
             ObjectKind.sections(.ofTenant), ObjectKind.all.filter { [.inTenant, .tenantField].contains($0.layout) }
         )
         refuseEmpty(value, tenant, tenant, losing: endangered.keys.count { $0.tenant == tenant })
-        for member in yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames)) {
+        let members = yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames))
+        // Bridges first: other objects may name their ports and subnets in short.
+        for member in members.filter({ $0.key == Bridge.kind.section })
+            + members.filter({ $0.key != Bridge.kind.section })
+        {
             guard let kind = kinds.first(where: { $0.section == member.key }) else { continue }
             if tenant == NeutronResource.tenant {
                 return yaml.mistake(
@@ -138,19 +142,8 @@ package struct ManifestReader {
 
     /// - Parameter parent: the tenant or device.
     private mutating func readSection(_ kind: ObjectKind, _ value: Value?, within parent: String?) {
-        let place = parent ?? kind.section
-        guard let value, kind.layout == .list || kind.naming == .ofDevice && value.isArray else {
-            for member in yaml.members(value, place) { readObject(kind, member, within: parent) }
-            return
-        }
-        for item in value.items {
-            if item.isObject, kind.layout != .list {
-                readSection(kind, item, within: parent)
-            } else if let name = yaml.read(.string, item["name"] ?? item, place, "the name of a \(kind.words)") {
-                readObject(kind, .init(name, item.isObject ? item : .null, at: item.position), within: parent)
-            } else if item.isObject {
-                _ = yaml.members(item, place, known: ["name"] + kind.keyNames)
-            }
+        for member in kind.entries(of: value, at: parent ?? kind.section, yaml) {
+            readObject(kind, member, within: parent)
         }
     }
 
@@ -219,23 +212,5 @@ package struct ManifestReader {
             value, object,
             "\(object == key ? "" : key + " ")is empty, which would delete \(count) \(things.dropLast(count == 1 ? 1 : 0))",
             "draw what is to stay, or write \(key): \(meant) to delete all of it")
-    }
-}
-
-extension ObjectKind {
-    /// The kinds that have a section at the top of a manifest, in a tenant or in a device. Devices come last.
-    static func sections(_ naming: Naming) -> [ObjectKind] {
-        let kinds = all.filter { $0.naming == naming && ![.top, .inTenant, .tenantField, .absent].contains($0.layout) }
-            .sorted {
-                $0.rank < $1.rank
-            }
-        return kinds.filter { $0.layout != .devices } + kinds.filter { $0.layout == .devices }
-    }
-
-    fileprivate var keyNames: [String] { type.keys.written(in: .manifest).map(\.name) }
-
-    /// The members of a value that are fields of this kind.
-    fileprivate func ownMembers(of value: Value) -> Value {
-        Value(.object(value.members.filter { keyNames.contains($0.key) }), at: value.position)
     }
 }

@@ -2,9 +2,9 @@
 import Fields
 import Topology
 
-/// A JSON schema of manifests, with which editors complete keys, explain them, and mark unknown ones.
+/// A JSON schema of manifests, with which editors complete keys, explain them, and mark unknown keys and wrong values.
 ///
-/// It leaves values open: most have several spellings, and `selvage check` knows them all.
+/// It checks each value alone. `selvage check` also finds conflicts between values, and names that don't exist.
 package enum ManifestSchema {
     package static var document: Value {
         func own(_ layout: ObjectKind.Layout) -> [Key] {
@@ -44,16 +44,47 @@ package enum ManifestSchema {
     }
 
     private static func field(_ key: Key) -> Value {
-        var schema: Value = key.inner.written(in: .manifest).isEmpty ? [:] : oneOrMore(record(key.inner))
-        // Records whose required key is only in the API stand under that key here.
-        if key.inner.contains(where: { !$0.exists(in: .manifest) && !$0.requiredIn.isEmpty }) {
-            schema = ["additionalProperties": record(key.inner)]
-        }
+        var item = key.inner.written(in: .manifest).isEmpty ? [:] : record(key.inner)
+        if let pattern = key.pattern { item = item.merging(scalar(key, pattern)) }
+        var schema = key.shape == .map ? ["additionalProperties": item] : oneOrMore(item)
         schema["description"] = .string(
             "\(key.help) (\(key.syntax))."
                 + (key.usual.isEmpty || key.requiredIn.contains(.manifest) ? "" : " Default: \(key.usual)."))
         if case .string(_, let words?, _, _) = key.schema { schema["examples"] = .array(words.map(Value.string)) }
         return schema
+    }
+
+    private static func scalar(_ key: Key, _ pattern: String) -> Value {
+        var schema: Value = ["pattern": .string("^ *(\(ignoringCase(pattern))) *$")]
+        var element = key.schema
+        if case .array(let inner) = element {
+            element = inner
+        } else if case .map(let inner) = element {
+            element = inner
+        }
+        var types: [Value] = ["string", "array", "null"] + (key.inner.isEmpty ? [] : ["object"])
+        if case .integer(let range) = element {
+            types.append("integer")
+            schema["minimum"] = range.map { .integer($0.lowerBound) }
+            schema["maximum"] = range.map { .integer($0.upperBound) }
+        } else if key.accepts(.integer(6)) {
+            types.append("number")
+            schema["minimum"] = .integer(0)
+            schema["maximum"] = [255, 65_535].first { !key.accepts(.integer($0 + 1)) }.map(Value.integer)
+        }
+        if key.accepts(false) { types.append("boolean") }
+        schema["type"] = .array(types)
+        return schema
+    }
+
+    /// JSON Schema has no flags for regular expressions.
+    private static func ignoringCase(_ pattern: String) -> String {
+        var isInBrackets = false
+        return pattern.map { character in
+            if character == "[" || character == "]" { isInBrackets = character == "[" }
+            return character.isLetter && !isInBrackets
+                ? "[\(character.lowercased())\(character.uppercased())]" : "\(character)"
+        }.joined()
     }
 
     /// A single item may stand in place of a list.

@@ -25,6 +25,13 @@ package struct ManifestWriter {
         return writer.text
     }
 
+    /// The fields of one object, laid out as in a manifest.
+    package static func write(fields: Value) -> String {
+        var writer = ManifestWriter(Topology(), .manifest)
+        for member in fields.members { writer.write(0, member.key, member.value) }
+        return writer.text.isEmpty ? "{}\n" : writer.text
+    }
+
     private mutating func writeTop() {
         for kind in ObjectKind.all where kind.layout == .top { writeFields(0, of: ObjectKey(kind, "default")) }
         for kind in ObjectKind.sections(.plain) {
@@ -106,9 +113,9 @@ package struct ManifestWriter {
         for member in key.flatMap(value)?.members ?? [] { write(depth, member.key, member.value) }
     }
 
-    /// A key with its value on one line. A list of records gets a line for each.
+    /// A key with its value on one line. A list of records or expectations gets a line for each.
     private mutating func write(_ depth: Int, _ key: String, _ value: Value) {
-        guard value.isArray, value.items.first?.isObject == true else {
+        guard value.isArray, let first = value.items.first, first.isObject || key == "expect" else {
             return line(depth, "\(quoted(key)): \(value.yaml)")
         }
         line(depth, quoted(key) + ":")

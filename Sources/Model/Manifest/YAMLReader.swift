@@ -69,6 +69,11 @@ package final class YAMLReader {
                 continue
             }
             if members[index] == member { continue }
+            if depth == 2, members[index].value.isArray, member.value.isArray {
+                try count(members[index].value.items.count / 16, at: second.position)
+                members[index].value.content = .array(members[index].value.items + member.value.items)
+                continue
+            }
             guard depth < 3, member.value.isObject else { throw twice(member) }
             members[index].value = try join(members[index].value, member.value, depth: depth + 1)
         }

@@ -63,6 +63,9 @@ public struct PortPath: Hashable, Sendable, Comparable, CustomStringConvertible 
     /// `tenant/device/port`.
     public var description: String { String(path: device.tenant, device.name, name) }
 
+    /// `device/port`, as the tenant's own objects name it.
+    package var localName: String { "\(device.name)/\(name)" }
+
     /// The ``stableHash(_:)`` of a prefix followed by the description, without making that text.
     package func hashOfName(after prefix: String = "") -> UInt64 {
         let start = prefix.isEmpty ? StableHash() : StableHash().adding(prefix)

@@ -21,6 +21,9 @@ final class RareSettings: Sendable, Equatable {
         var aliases: Set<String> = []
         var card: String?
         var metadata = Metadata()
+        var labels: [String: String] = [:]
+        var originalName: String?
+        var guest: AdoptedNIC?
     }
     let fields: Fields
 
@@ -120,6 +123,22 @@ extension Port {
     package var metadata: Metadata {
         get { rare?.fields.metadata ?? Metadata() }
         set { change { $0.metadata = newValue } }
+    }
+
+    package var userLabels: [String: String] {
+        get { rare?.fields.labels ?? [:] }
+        set { change { $0.labels = newValue } }
+    }
+
+    /// `device/port` before the first rename.
+    package var originalName: String? {
+        get { rare?.fields.originalName }
+        set { change { $0.originalName = newValue } }
+    }
+
+    package var guest: AdoptedNIC? {
+        get { rare?.fields.guest }
+        set { change { $0.guest = newValue } }
     }
 
     /// Takes over the settings that belong to a binding, if the port stays bound to the same interface.

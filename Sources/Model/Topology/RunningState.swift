@@ -88,6 +88,8 @@ extension TopologyObject {
             if port.appliedBinding != old.appliedBinding { port.appliedBinding = old.appliedBinding }
             // Clients of version 0.2.0 drop the owner when they bind a port.
             if port.owner == nil, old.owner != nil { port.owner = old.owner }
+            if port.originalName == nil, old.originalName != nil { port.originalName = old.originalName }
+            if port.guest == nil, old.guest != nil, port.owner != "none" { port.guest = old.guest }
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)

@@ -10,28 +10,44 @@ import Topology
 struct CheckCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "check", abstract: "Check manifests and underlay files without a cluster.",
-        discussion:
-            "Hosts and other tenants' objects are assumed to exist; selvage diff checks these too. Exit status 1 for mistakes."
-    )
+        discussion: """
+            Each argument is checked alone, and passes also if it is valid together with the others. A directory is one manifest, \
+            and so are all files of -f, as for selvage apply. Hosts and other tenants' objects are assumed to exist; selvage diff \
+            checks these too. Exit status 1 for mistakes.
+
+                selvage check network.yaml
+                selvage check -f bridges.yaml -f groups.yaml
+            """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The manifests; \"-\" is standard input.") var files: [String] = []
+    @Argument(help: "Manifests, or directories of them; \"-\" is standard input.", completion: .file()) var files:
+        [String] = []
+    @Option(
+        name: [.customShort("f"), .customLong("file")],
+        help: .init("A part of one manifest; may be repeated.", valueName: "file"), completion: .file())
+    var parts: [String] = []
     @Flag(help: "Print a JSON schema of manifests instead, for editors.") var schema = false
 
     func validate() throws {
-        if files.isEmpty != schema { throw ValidationError("name manifests, or pass --schema") }
+        if (files + parts).isEmpty != schema { throw ValidationError("name manifests, or pass --schema") }
     }
 
     func perform() async throws {
         if schema { return printVerbatim(String(decoding: ManifestSchema.document.json, as: UTF8.self)) }
         var errors: [ManifestError] = []
-        for file in files {
-            do throws(ManifestError) {
-                try Self.check(try ManifestFile.text(at: file), file)
-                if output.isTable { print("\(file): no mistakes") }
-            } catch { errors.append(error) }
+        for paths in parts.isEmpty ? files.map({ [$0] }) : [parts + files] {
+            do throws(ManifestError) { try check(paths) } catch { errors.append(error) }
+        }
+        if !errors.isEmpty, parts.isEmpty, files.count > 1, !files.contains("-"), (try? check(files)) != nil {
+            errors = []
         }
         try output.show(errors) { for error in errors { note(lines: "\(error)") } }
         if !errors.isEmpty { throw ExitCode(ExitStatus.failed) }
+    }
+
+    private func check(_ paths: [String]) throws(ManifestError) {
+        let (all, name) = (try ManifestFile.files(at: paths), paths.joined(separator: " + "))
+        try Self.check(try ManifestFile.text(joining: all), all.count == 1 ? all[0] : name)
+        if output.isTable { print("\(name): no mistakes") }
     }
 
     private static func check(_ text: String, _ file: String) throws(ManifestError) {

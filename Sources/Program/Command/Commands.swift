@@ -6,6 +6,8 @@ import Fields
 package enum Commands {
     package static let topology: [any ParsableCommand.Type] = [
         ApplyCommand.self, DiffCommand.self, CheckCommand.self, GetCommand.self, DescribeCommand.self,
+        FindCommand.self, CreateCommand.self, SetCommand.self, AddCommand.self, RemoveCommand.self, RenameCommand.self,
+        EditorCommand.self,
         DeleteCommand.self,
         BindCommand.self,
         UnbindCommand.self, ReleaseCommand.self, MigrateCommand.self, AttachCommand.self, DetachCommand.self,

@@ -2,6 +2,7 @@
 import Answers
 import ArgumentParser
 import Client
+import Editing
 import Fields
 import Foundation
 import Manifest
@@ -34,73 +35,33 @@ struct ForceOption: ParsableArguments {
     var query: [(String, String)] { force ? [("force", "true")] : [] }
 }
 
-/// `selvage apply`.
-struct ApplyCommand: ReportingCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Update tenants to match a manifest.",
-        discussion: """
-            Devices and ports of the tenants in the manifest are updated to match it; other tenants stay as they are, and \
-            so do hosts and zones that it does not name. The change is atomic. Applying it again changes nothing.
-
-              selvage apply network.yaml --dry-run
-              selvage apply network.yaml --wait
-
-            \(ExitStatus.help)
-            """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
-    @OptionGroup var output: OutputOptions
-    @OptionGroup var waiting: WaitOptions
-    @OptionGroup var forcing: ForceOption
-    @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
-    @Flag(help: "Show the changes without applying them.") var dryRun = false
-    @Option(help: .init("Take the change back after this time, unless selvage confirm keeps it.", valueName: "seconds"))
-    var confirm: Int?
-    @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
-
-    func perform() async throws {
-        let plan = try await Plans.ask(
-            client, file, dryRun: dryRun, keep: keep, waiting.query + forcing.query + given(["confirm": confirm]))
-        try output.show(plan) { Plans.show(plan) }
-        try waiting.report(plan.wait)
-    }
-}
-
-/// `selvage diff`.
-struct DiffCommand: ReportingCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "diff", abstract: "Show the changes that a manifest would make.",
-        discussion:
-            "Exit status 0 when nothing would change, 1 when something would, 2 for trouble such as mistakes in the file, 5 without a node or quorum."
-    )
-    @OptionGroup(title: "Connection") var client: ClientOptions
-    @OptionGroup var output: OutputOptions
-    @Argument(help: "The manifest; \"-\" reads it from standard input.") var file: String
-    @Flag(help: "Keep devices and ports that the manifest omits.") var keep = false
-
-    func perform() async throws {
-        let plan: PlanAnswer
-        do { plan = try await Plans.ask(client, file, dryRun: true, keep: keep, []) } catch
-            where ExitStatus.of(error) == ExitStatus.failed
-        { throw Complaint("\(error)", ExitStatus.trouble) }
-        try output.show(plan) { Plans.show(plan) }
-        if !plan.items.isEmpty { throw ExitCode(1) }
-    }
-}
-
 /// `selvage delete`.
 struct DeleteCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "delete", abstract: "Delete an object.", discussion: ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        commandName: "delete", abstract: "Delete an object.",
+        discussion: """
+                selvage delete port shop/lan/vm
+                selvage delete bridge shop/lan --cascade --dry-run
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
     @Argument(help: "The kind.") var kind: String
     @Argument(help: "The object.") var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
+    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let kind = try Objects.kind(kind)
+        if dryRun {
+            let plan = try await client.edit(
+                .delete, kind, try Objects.name(name, of: kind), ["cascade": .boolean(cascade)],
+                query: [("dryRun", "true")])
+            return try output.show(plan) { Plans.show(plan) }
+        }
         let query = waiting.query + forcing.query + (cascade ? [("cascade", "true")] : [])
         let answer: ChangeAnswer = try await client.value(
             "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
@@ -115,12 +76,13 @@ struct DeleteCommand: ReportingCommand {
 /// `selvage export`.
 struct ExportCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Print the topology as a manifest that recreates it.")
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        commandName: "export", abstract: "Print the topology as a manifest that recreates it.",
+        discussion: "    selvage export --tenant shop > shop.yaml")
     @OptionGroup var output: OutputOptions
     @Option(help: "Only this tenant's devices.") var tenant: String?
     @Flag(help: "Include ports with an owner, as ordinary ports.") var managed = false
     @Flag(help: "Read the node's local state.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         var query = stale ? [("stale", "true")] : []

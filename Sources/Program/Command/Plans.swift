@@ -1,27 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
-import Client
-import Foundation
-import Manifest
 import Reachability
 
-/// Applies a manifest or plans its changes, and prints them.
+/// Prints plans.
 enum Plans {
-    static func ask(
-        _ client: ClientOptions, _ file: String, dryRun: Bool, keep: Bool, _ more: [(String, String)]
-    ) async throws -> PlanAnswer {
-        let data = try ManifestFile.text(at: file).utf8
-        var query = more + [("file", file == "-" ? "standard input" : file)]
-        if dryRun { query.append(("dryRun", "true")) }
-        if keep { query.append(("keep", "true")) }
-        let sent = query
-        return try await client.ask { client in
-            let response = try await client.call(
-                "POST", "/v1/apply", query: sent, body: Array(data), type: "application/yaml")
-            return try JSONDecoder().decode(PlanAnswer.self, from: Data(response.body))
-        }
-    }
-
     static func show(_ plan: PlanAnswer) {
         for line in lines(plan.items) { print(line) }
         if let impact = plan.impact { show(impact) }
@@ -34,6 +16,13 @@ enum Plans {
         print(plan.applied ? "done: \(done), revision \(plan.revision)" : "plan: \(text)")
         if let seconds = plan.confirmSeconds {
             print("it is taken back in \(seconds) s, unless you run: selvage confirm \(plan.revision)")
+        }
+        guard let ports = plan.disconnects else { return }
+        let names = ports.prefix(20).joined(separator: ", ") + (ports.count > 20 ? " and \(ports.count - 20) more" : "")
+        print("\(plan.applied ? "disconnected" : "would disconnect"): \(names)")
+        if plan.applied { print("to reconnect: selvage undo \(plan.revision)") }
+        if plan.isProtected == true {
+            print("the tenant is protected: apply needs --allow-disconnect, or --merge for a fragment")
         }
     }
 

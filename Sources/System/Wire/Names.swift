@@ -20,7 +20,7 @@ extension EtherType {
 }
 
 extension IPProtocol {
-    private static let names: [(name: String, number: UInt8)] = [
+    package static let names: [(name: String, number: UInt8)] = [
         ("icmp", icmp), ("tcp", tcp), ("udp", udp), ("gre", gre), ("esp", 50), ("ah", 51), ("icmpv6", icmpv6),
         ("ospf", 89), ("vrrp", 112), ("sctp", sctp),
     ]

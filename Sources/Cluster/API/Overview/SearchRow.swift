@@ -22,6 +22,7 @@ struct SearchRow: Codable, Sendable {
     var groups: [String] = []
     var mac: String?
     var host: String?
+    var interface: String?
     /// A ``PortState``.
     var state: String?
 }
@@ -31,7 +32,8 @@ extension SearchRow {
         self.init(
             kind: Port.kind.name, name: "\(port.path)", addresses: facts.addresses(of: port),
             groups: facts.topology.security(of: port).sorted(),
-            mac: "\(port.mac)", host: port.host, state: facts.hosts.state(of: port).rawValue)
+            mac: "\(port.mac)", host: port.host, interface: port.guest?.interface ?? port.interface,
+            state: facts.hosts.state(of: port).rawValue)
     }
 }
 
@@ -80,7 +82,8 @@ struct ObjectSearch {
 
     private func fits(_ port: Port) -> Bool {
         // Two digits are in many MACs by chance.
-        fits(["\(port.path)"] + facts.addresses(of: port)) || text.contains(":") && fits(["\(port.mac)"])
+        fits(["\(port.path)"] + facts.addresses(of: port) + port.otherNames)
+            || text.contains(":") && fits(["\(port.mac)"])
     }
 
     private func fits(_ words: [String]) -> Bool {
@@ -99,5 +102,11 @@ struct ObjectSearch {
             row.addresses = own.sorted().map(\.description).filter { fits([$0]) }
         }
         return row
+    }
+}
+
+extension Port {
+    fileprivate var otherNames: [String] {
+        [interface, guest?.interface, guest?.name, uuid].compactMap(\.self) + aliases + userLabels.map { "\($0)=\($1)" }
     }
 }

@@ -10,7 +10,7 @@ import Topology
 struct HistoryEndpoints {
     let node: any ReplicatedNode
 
-    var all: [Endpoint] { [list, undo, confirm] }
+    var all: [Endpoint] { [list, latest, undo, confirm] }
 
     private static let mostItems = 200
     private static let credentials = ["key", "certificate", "token"]
@@ -81,12 +81,22 @@ struct HistoryEndpoints {
             count: events.count + changes.count)
     }
 
+    private var latest: Endpoint {
+        .typed(
+            .get, "/v1/history/latest", id: "latest-changes",
+            "The caller's latest changes that can be undone or confirmed.", []
+        ) { [node] call in
+            let state = try await node.state(for: call)
+            return try await node.search(for: call.caller) { try LatestChanges(of: call.caller, in: state) }
+        }
+    }
+
     private var undo: Endpoint {
         Endpoint(
             method: .post, path: "/v1/history/{revision}/undo", id: "undo", tag: "changes",
             summary: "Make the inverse of a change, unless its objects were changed again.", access: .known,
             parameters: [
-                Self.revision, .query("dryRun", .boolean, "Show the changes without applying them."), .force, .wait,
+                Self.revision, .dryRun, .force, .wait,
                 .waitSeconds,
             ],
             answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
@@ -119,6 +129,36 @@ struct HistoryEndpoints {
         }
     }
 
+    private struct LatestChanges: Codable {
+        /// Skips undos and what they took back, so that repeated undos go further back.
+        var undoable: UInt64?
+        var unconfirmed: UInt64?
+
+        init(of caller: Caller, in state: ClusterState) throws {
+            let principal = ChangeAuthor(stored: caller.author).principal
+            var undone: Set<String> = []
+            for case let record? in state.changeLog.revisions.reversed().map({ state.changeLog[$0] }) {
+                let isTrial = state.trials[record.revision] != nil
+                guard undoable == nil || isTrial, record.author.principal == principal || !record.events.isEmpty else {
+                    continue
+                }
+                let changes = try record.changes().filter(\.isVisible)
+                if changes.isEmpty || undone.contains("\(record.revision)") { continue }
+                undone.formUnion(record.events.filter { $0.kind == ReleasedText.revisionEventKind }.map(\.name))
+                // Keys of different tenants may have the same name.
+                guard record.events.isEmpty, changes.allSatisfy({ [nil, $0.key.tenant].contains(caller.tenant) }) else {
+                    continue
+                }
+                // Container plugins share the operator's socket. Renaming a container's port looks like their work.
+                let isRename =
+                    changes.count > 1
+                    && changes.contains { ($0.after ?? $0.before)?.as(Port.self)?.originalName != nil }
+                if !record.isAutomatic || isRename { undoable = undoable ?? record.revision }
+                if isTrial { unconfirmed = unconfirmed ?? record.revision }
+            }
+        }
+    }
+
     private struct Confirmation: Codable { var revision: UInt64 }
 
     private static func revision(in call: Call) throws(APIError) -> UInt64 {
@@ -128,7 +168,7 @@ struct HistoryEndpoints {
 }
 
 extension PlanAnswer.Item {
-    fileprivate init(_ change: ObjectChange) {
+    init(_ change: ObjectChange) {
         self.init(
             action: change.action.rawValue, kind: change.key.kind.name, name: change.key.name, changes: change.lines)
     }

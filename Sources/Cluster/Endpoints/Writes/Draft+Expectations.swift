@@ -4,8 +4,8 @@ import Store
 import Topology
 
 extension Draft {
-    /// The topology after the change; `nil` if the log will refuse it.
-    private func validOutcome() -> Topology? {
+    /// The topology after the change, and the problems for which the log will refuse it. `nil`: a name is taken.
+    private func simulate() -> (after: Topology, problems: [Problem])? {
         var after = topology
         var keys = Set(changed.keys)
         for operation in operations {
@@ -21,10 +21,12 @@ extension Draft {
             default: break
             }
         }
-        if isValidated { return after }
-        return after.problems(
-            after: TopologyDifference(keys.map { ObjectChange(key: $0, before: topology[$0], after: after[$0]) })
-        ).isEmpty ? after : nil
+        if isValidated { return (after, []) }
+        let changes = keys.map { ObjectChange(key: $0, before: topology[$0], after: after[$0]) }
+        let isUndo = operations.contains { if case .undoes = $0 { true } else { false } }
+        return (
+            after, Array(after.problems(after: TopologyDifference(changes), isUndo: isUndo).prefix(Problem.maxReported))
+        )
     }
 
     /// The tenants with expectations of which more changes than machines.
@@ -41,14 +43,17 @@ extension Draft {
 
     /// Makes the change conflict with other changes of the tenants that it is reviewed for. Two changes that are harmless alone
     /// may break an expectation together.
-    mutating func pinExpectingTenants() {
+    mutating func pinExpectingTenants() { pin(tenants: expectingTenants) }
+
+    /// Makes the change conflict with any concurrent change of some tenants.
+    package mutating func pin(tenants: Set<String>) {
         guard state.format >= Transaction.tenantPinFormat else { return bounds.append(.topology(topology.revision)) }
-        bounds += expectingTenants.sorted().map { .tenant($0, fingerprint: state.tenants[$0].fingerprint) }
+        bounds += tenants.sorted().map { .tenant($0, fingerprint: state.tenants[$0].fingerprint) }
     }
 
     mutating func signExpectations(by caller: Caller) {
         // An undo restores the author, unless that would let a tenant bind operators.
-        if isUndo, caller.tenant == nil || caller.name == Topology.cluster { return }
+        if keepsAuthors, caller.tenant == nil || caller.name == Topology.cluster { return }
         for (key, object) in changed where key.kind == Expectations.kind {
             guard var own = object?.as(Expectations.self), own.isByTenant != (caller.tenant != nil) else { continue }
             own.isByTenant.toggle()
@@ -58,7 +63,12 @@ extension Draft {
 
     /// Tests the expectations of the tenants that the change touches. One that was broken before stops nothing.
     func reviewed(for call: Call, on node: any ReplicatedNode) throws(APIError) -> Draft {
-        guard let after = validOutcome() else { return self }
+        guard let (after, problems) = simulate() else { return self }
+        guard problems.isEmpty else {
+            guard isDryRun else { return self }
+            throw APIError(
+                .invalid, call.caller.tenant.map { topology.problems(problems, of: changed, asSeenBy: $0) } ?? problems)
+        }
         var draft = self
         draft.outcome = after
         var binding: [Breach] = []

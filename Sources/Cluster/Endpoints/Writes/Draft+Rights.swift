@@ -20,8 +20,11 @@ extension Draft {
             try refuseUselessTunnels()
             return try refuseContestedAddresses(for: nil)
         }
-        for key in keys {
-            guard let change = reservedChange(of: key) else { continue }
+        let renames = renamedPorts.filter(tenantMayRename)
+        let formerKeys = Dictionary(uniqueKeysWithValues: renames.map { ($1.key, $0.key) })
+        let vacated = Set(formerKeys.values)
+        for key in keys where !vacated.contains(key) {
+            guard let change = reservedChange(of: key, formerly: formerKeys[key] ?? key) else { continue }
             throw APIError(
                 403, "forbidden", "Permission denied",
                 "\(key): \(call.caller.name) may not change \(change): leave that as selvage export shows it, or ask an operator"
@@ -42,8 +45,21 @@ extension Draft {
             "write the real one, or export as an operator")
     }
 
-    private mutating func reservedChange(of key: ObjectKey) -> String? {
-        let before = old(key)
+    /// Whether a port may take what operators gave it to a new name. It must not leave their limits or mirrors behind.
+    private func tenantMayRename(_ old: Port, _ new: Port) -> Bool {
+        let bridge = ObjectKey(Bridge.kind, old.path.device)
+        let staysOnBridge = old.path.device == new.path.device
+        guard staysOnBridge || changed[bridge] == .some(nil) && topology.bridges[new.path.device] == nil else {
+            return false
+        }
+        return !topology.mirrors.values(of: bridge.path.tenant).contains {
+            $0.reservedDeletion != nil
+                && ($0.sources.contains(old.path.localName) || !staysOnBridge && $0.sources.contains(bridge.ownName))
+        }
+    }
+
+    private mutating func reservedChange(of key: ObjectKey, formerly former: ObjectKey) -> String? {
+        let before = old(former)
         // The addresses of a leg become routes of its host.
         if before?.as(Port.self)?.owner == HostLeg.owner { return "the host's attachment" }
         guard let after = new(key) else { return before?.reservedDeletion }

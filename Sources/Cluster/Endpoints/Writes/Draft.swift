@@ -26,8 +26,10 @@ package struct Draft: Sendable {
     var bounds: [Transaction.Precondition] = []
     /// Whether the planner has validated the result, as the reader of a whole manifest does.
     package var isValidated = false
-    /// Whether it restores objects as they were, with their authors.
-    var isUndo = false
+    /// Whether expectations keep their authors, as in an undo or a rename.
+    package var keepsAuthors = false
+    /// Whether the change deletes ports in use only if their tenant's ``Protection`` allows it.
+    package var honorsProtection = false
     /// Set by a review: the topology after the change, unless the log will refuse that.
     package internal(set) var outcome: Topology?
     /// The expectations that the change breaks, or makes undecidable.
@@ -65,7 +67,7 @@ package struct Draft: Sendable {
     }
 
     /// A topology with the change applied.
-    func applied(to base: Topology) -> Topology {
+    package func applied(to base: Topology) -> Topology {
         var result = base
         for (key, object) in changed { result[key] = object }
         return result

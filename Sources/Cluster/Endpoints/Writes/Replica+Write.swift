@@ -167,10 +167,14 @@ extension Draft {
     package mutating func edit<Result>(_ plan: (inout TopologyEdit) throws -> Result) rethrows -> Result {
         var edit = TopologyEdit(topology)
         let result = try plan(&edit)
+        add(edit)
+        return result
+    }
+
+    package mutating func add(_ edit: TopologyEdit) {
         let keys = edit.changed
         // Deletions first: a bridge may take the name of a router.
         for key in keys where edit.topology[key] == nil { delete(key) }
         for case let object? in keys.map({ edit.topology[$0] }) { put(object) }
-        return result
     }
 }

@@ -20,6 +20,7 @@ extension ReplicatedNode {
             try call.confirmCaller()
             let result = try plan(&draft)
             try draft.check(for: call)
+            if draft.honorsProtection, !draft.isDryRun { try draft.refuseDisconnecting() }
             draft.signExpectations(by: call.caller)
             if draft.isDryRun || !draft.expectingTenants.isEmpty && call.caller.name != Topology.cluster {
                 draft.pinExpectingTenants()
@@ -96,7 +97,7 @@ extension Call {
 
 extension Topology {
     /// The problems of a rejected change, without those that a tenant couldn't find in its own view.
-    fileprivate func problems(
+    func problems(
         _ all: [Problem], of changed: [ObjectKey: TopologyObject?], asSeenBy tenant: String
     ) -> [Problem] {
         let before = view(of: tenant)

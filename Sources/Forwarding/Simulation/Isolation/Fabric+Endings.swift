@@ -20,10 +20,11 @@ extension Fabric {
         for path in difference.routers where topology.routers[path] != nil && next.routers[path] == nil {
             endings.insert(Ending(zone: .router(path), address: nil))
         }
+        let renamed = Dictionary(uniqueKeysWithValues: difference.renamedPorts.map { ($0.path, $1) })
         for change in difference.portChanges {
             guard let before = change.before, before.kind == .bridge, before.interface != nil else { continue }
             var lost = before.addresses.map(\.address)
-            if let after = change.after, after.hasMachine(of: before) {
+            if let after = renamed[change.path] ?? change.after.flatMap({ $0.hasMachine(of: before) ? $0 : nil }) {
                 lost.removeAll(where: after.mayUse)
             } else if PortSide(before) != .outside {
                 let linkLocal = IPAddress(IPv6Address.linkLocal(for: before.mac))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -110,13 +111,13 @@ extension Simulator {
     /// Identifies the client and its network: one where the topology gives it an address, or else one with a pool.
     private mutating func client(_ message: DHCPMessage, _ program: DHCPProgram, _ port: InPlace<PortRecord>) -> Client?
     {
-        var identity = mix(message.mac.bits | 1 << 48, 0x9e37_79b9_7f4a_7c15)
+        var identity = Lease.identity(of: message.mac, .ipv4)
         // In security groups, only the MAC identifies a machine. With other identifiers it could lease several addresses.
         for byte in port.sentChain < 0 ? message.options[DHCPMessage.Option.client] ?? [] : [] {
             identity = mix(identity ^ UInt64(byte), 0xe703_7ed1_a0b4_28db)
         }
         // The port counts as well, so that no machine gets another one's lease by using its MAC.
-        if port.sentChain >= 0 { identity = mix(identity ^ port.tag.bits, 0x8ebc_6af0_9c88_c6e3) }
+        if port.sentChain >= 0 { identity = Lease.identity(of: message.mac, .ipv4, at: port.tag) }
         func make(_ network: DHCPProgram.Network, own: IPAddress? = nil, name: String? = nil) -> Client {
             let lease = LeaseClient(
                 identity: identity | 1, port: port.record, pool: network.pool, own: own, seconds: network.subnet.lease)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
+import FlowTables
 import Topology
 import Wire
 
@@ -60,10 +61,10 @@ extension Simulator {
             return true
         }
         let mac = relays.map(\.clientMAC) ?? key.etherSource
-        var identity = mix((mac?.bits ?? 0) | 1 << 49, 0x9e37_79b9_7f4a_7c15)
+        var identity = Lease.identity(of: mac ?? .zero, .ipv6)
         if port.sentChain >= 0 {
             // In security groups, only MAC and port identify a machine. With other identifiers it could lease several addresses.
-            identity = mix(identity ^ port.tag.bits, 0x8ebc_6af0_9c88_c6e3)
+            identity = Lease.identity(of: mac ?? .zero, .ipv6, at: port.tag)
         } else if let name = message.options[DHCPv6Message.Option.client] {
             identity = 0x9e37_79b9_7f4a_7c15
             for byte in name { identity = mix(identity ^ UInt64(byte) &+ 1, 0xe703_7ed1_a0b4_28db) }

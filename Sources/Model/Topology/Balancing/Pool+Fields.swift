@@ -72,21 +72,24 @@ extension PoolMember: Record {
     package static let blank = PoolMember(.blank)
     package static let spelling = {
         var spelling = Spelling("PoolMember", short: "address")
-        spelling.shortByText = { $0.contains(where: \.isLetter) && PortPath("tenant/\($0)") != nil ? "workload" : nil }
+        spelling.shortByText = {
+            $0.contains(where: \.isLetter) && (isLocalPort($0) || isValidName($0)) ? "workload" : nil
+        }
         return spelling
     }()
     package static let fields: [Field] = [
         Field("address", \.address, .address, "The server's address. The API shows 0.0.0.0 with the next three")
-            .usually("none").always(in: .api),
+            .usually("none").always(in: .api).identifyingItem(),
         Field("workload", \.workload, .optional(.workload), "Or a port, with its configured or leased addresses")
-            .since(11),
+            .since(11).mentioning(.path).identifyingItem(),
         Field("alias", \.alias, .optional(.name), "Or all ports with this name or alias").excludes(
             "workload"
-        ).since(11),
+        ).since(11).identifyingItem(),
         Field("group", \.group, .optional(.name), "Or all ports in this security group").excludes(
             "workload", "alias"
-        ).since(11),
-        Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used"),
+        ).since(11).mentioning(.name(kinds: ["security-group"])).identifyingItem(),
+        Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used")
+            .identifyingItem(),
         Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
         Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
     ]
@@ -111,7 +114,7 @@ extension VirtualAddress: Record {
         Field("address", \.address, .address, "Address that clients use").required(),
         Field("protocol", \.ipProtocol, protocols, "IP protocol").always(),
         Field("port", \.ports, .set(.portRange).nonEmpty, "Their ports; 64 ranges at most").inAPI("ports").required(),
-        Field("pool", \.pool, .name, "Pool of the tenant").required(),
+        Field("pool", \.pool, .name, "Pool of the tenant").required().mentioning(.name(kinds: ["pool"])),
     ]
 
     private static let protocols = Form.ipProtocol.showing(

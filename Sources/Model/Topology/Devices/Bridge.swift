@@ -31,6 +31,11 @@ package struct Bridge: Sendable, Equatable {
     package var metadata = Metadata()
     /// Whether Nova answers its machines' requests for metadata. Only bridges of OpenStack have that.
     package var relaysMetadata = false
+    package var comment: String?
+    /// The Linux bridge on every host whose interfaces become ports of this bridge.
+    package var hostBridge: String?
+    /// Covers a stopped guest that is moved between hypervisors, and for a while belongs to neither.
+    package var guestRetentionSeconds: UInt32 = 600
 
     package init(path: DevicePath) { self.path = path }
 }
@@ -38,8 +43,11 @@ package struct Bridge: Sendable, Equatable {
 extension Bridge: TenantObject {
     package static let kind = ObjectKind(
         Self.self, code: 1, "bridge", layout: .devices, rank: 3, table: .init(\.bridges, by: \.path))
-    package static let columns = [Column("enabled"), Column("subnets")]
+    package static let columns = [
+        Column("enabled"), Column("subnets"), Column("hostBridge", title: "HOST BRIDGE"), Column("description"),
+    ]
     package static let fields: [Field] = [
+        Field("description", \.comment, .optional(.line), "A note for people").since(12),
         Field("enabled", \.isEnabled, .flag, "A disabled bridge drops everything").always(in: .api),
         Field("subnet", \.subnets, .list(.network), "Networks on the bridge: defaults for routers, DHCP, RA and DNS")
             .inAPI("subnets").always(in: .api),
@@ -65,9 +73,21 @@ extension Bridge: TenantObject {
             .secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field("novaMetadata", \.relaysMetadata, .flag, "Nova answers requests for metadata. Neutron's driver sets it")
             .only(in: .api).changed(by: .operators).since(9),
+        Field("hostBridge", \.hostBridge, .optional(linuxBridge), "Linux bridge on every host. Guests on it get ports")
+            .changed(by: .operatorsEnforce).since(12),
+        Field(
+            "guestRetention", \.guestRetentionSeconds, .seconds(0...31_536_000),
+            "Seconds that the port of a deleted `hostBridge` guest is kept"
+        )
+        .changed(by: .operators).since(12),
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key of its floods. Not read", get: \.floodKey).only(in: .api)
             .always(),
     ]
+
+    private static let linuxBridge = Form<String>.checked("up to 15 letters, digits, - and _; no sel- prefix") {
+        HostInterface.isValid($0) && isValidName($0) && !$0.contains(".") && !$0.hasPrefix("sel-")
+            && !["all", "default", "selvage"].contains($0)
+    }
 
     package var assignedKey: UInt32? {
         get { floodKey }
@@ -84,6 +104,12 @@ extension Bridge: TenantObject {
             found.add(
                 path, "has \(security.count) security groups, \(SecurityGroup.groupsPerPort) at most",
                 remedy: "merge some groups")
+        }
+        if let hostBridge,
+            let other = topology.bridges.values.filter({ $0.hostBridge == hostBridge && $0.path != path }).map(\.path)
+                .min()
+        {
+            found.add(path, "hostBridge \(hostBridge) already belongs to \(other)", remedy: "choose another name")
         }
         topology.checkDHCP(of: self, &found)
         topology.checkAdvertised(of: self, &found)

@@ -13,6 +13,7 @@ package struct Link: Record {
     private var near = Port(path: Port.blank.path, kind: .router)
 
     package static let blank = Link()
+    package static let spelling = Spelling(short: "bridge")
     package static let fields: [Field] = [
         Field("bridge", \.bridge, .optional(device), "The bridge at the other end"),
         Field("vlan", \.vlan, .number(0...4094), "VLAN of the bridge; between bridges, of this one"),
@@ -55,7 +56,9 @@ package struct Link: Record {
         var link = Link()
         if device.kind == Bridge.kind { link.near.kind = .bridge }
         let scope = Scope(reading, "\(device.name) link", path: device.name)
-        guard link.read(value, scope) else { return [] }
+        guard reading.resolvingNames(of: device.path.tenant, in: topology, { link.read(value, scope) }) else {
+            return []
+        }
         do { return try link.ports(of: device.path, in: topology).map(TopologyObject.init) } catch {
             scope.report(error, in: value)
             return []
@@ -87,7 +90,7 @@ package struct Link: Record {
     }
 
     /// The name of the port on `device` that leads to `other`: the other's name, with its tenant if that differs.
-    private static func portName(on device: DevicePath, to other: DevicePath) -> String {
+    package static func portName(on device: DevicePath, to other: DevicePath) -> String {
         device.tenant == other.tenant ? other.name : "\(other.tenant)-\(other.name)"
     }
 
@@ -123,13 +126,20 @@ package struct Link: Record {
         } else if let bridge = topology.bridges[other] {
             far.vlan = .access(vlan)
             if near.addresses.isEmpty {
-                near.addresses = bridge.subnets.filter { $0.length < $0.family.width - 1 }.map {
-                    InterfaceAddress($0.address.advanced(by: 1), length: $0.length)
-                }
+                near.addresses = bridge.gatewayAddresses
             }
         } else {
             far.addresses = peerAddresses
         }
         return [near, far]
+    }
+}
+
+extension Bridge {
+    /// The default addresses of a router's link: the first of each subnet.
+    package var gatewayAddresses: [InterfaceAddress] {
+        subnets.filter { $0.length < $0.family.width - 1 }.map {
+            InterfaceAddress($0.address.advanced(by: 1), length: $0.length)
+        }
     }
 }

@@ -24,7 +24,7 @@ extension Port: ObjectType {
             .only(in: .api).usually("configured")
             .written { port, _ in port.isOfBridge && port.peer == nil },
         Field(
-            "address", .list(.interfaceAddress), "Of the machine or the router's port; 64 at most", get: \.addresses,
+            "address", .list(.portAddress), "Of the machine or the router's port; 64 at most", get: \.addresses,
             set: { $0.addresses = $1 }
         )
         .inAPI("addresses").always(in: .api),
@@ -53,7 +53,8 @@ extension Port: ObjectType {
         Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
             .changed(by: .operatorsSet)
             .written { port, _ in port.interface != nil && port.interface != port.impliedInterface },
-        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer),
+        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer).mentioning(
+            .path),
         Field(
             "inbound", .optional(.name), "Chain for packets into the device", get: \.filters.inbound,
             set: { $0.filters.inbound = $1 }
@@ -170,9 +171,28 @@ extension Port: ObjectType {
             set: { $0.metadata.userData = $1 }
         )
         .only(if: \.isOfBridge).secret(Metadata.hidden).planned(\.metadata.planned).since(6),
+        Field(
+            "labels", labelMap, "Bridges: notes that `selvage find` searches; 16 at most", get: \.userLabels,
+            set: { $0.userLabels = $1 }
+        )
+        .only(if: \.isOfBridge).since(12),
+        Field(
+            "originalName", .optional(.checked("bridge/port", isLocalPort)),
+            "Name before the first rename. Stays if left out", get: \.originalName, set: { $0.originalName = $1 }
+        )
+        .only(in: .api).since(12),
+        Field(
+            "guest", .optional(.record()), "The NIC on a `hostBridge` that it belongs to. Stays if left out",
+            get: \.guest, set: { $0.guest = $1 }
+        )
+        .changed(by: .operatorsEnforce).only(in: .api).since(12),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
             .only(in: .api).always(),
     ]
+
+    private static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
+        "has more than 16 entries", "remove some"
+    ) { $0.members.count > 16 }
 
     package init(_ key: ObjectKey) { self.init(path: key.portPath, kind: .bridge) }
     package var key: ObjectKey { .port(path) }
@@ -222,6 +242,9 @@ extension Port: ObjectType {
         if isOfRouter, uuid != nil { throw Mistake("a router's port has no uuid", "set it on a machine's port") }
         if isOfRouter, card != nil || !aliases.isEmpty || !metadata.isEmpty {
             throw Mistake("a router's port has no card, aliases or metadata", "set them on a bridge's port")
+        }
+        if isOfRouter, !userLabels.isEmpty || guest != nil {
+            throw Mistake("a router's port has no labels or guest", "set them on a bridge's port")
         }
         if isOfBridge, !granted.isEmpty {
             throw Mistake("a bridge's port has no granted", "set it on the router's port")

@@ -58,7 +58,7 @@ extension Route: Record {
             "port", .optional(.name).showing(schema: .string()), "Without `via`, destinations are neighbors there",
             get: \.port
         )
-        .usually("the port whose network has `via`"),
+        .usually("the port whose network has `via`").mentioning(.ownPort),
         Field("type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]), "Drops, or rejects by ICMP")
             .excludes("via", "port").usually("").written { route, _ in route.gateway == nil && route.port == nil },
         Field("weight", \.weight, .number(0...65_535), "The lowest wins").always(in: .api),

@@ -58,8 +58,11 @@ extension Router: TenantObject {
             .changed(by: .operatorsSet).since(6),
         Field("reach", \.reach, .records(), "Destinations that `outside` would refuse; 256 at most")
             .changed(by: .operatorsSet).since(6),
-        Field("publish", \.publications, .records(), "Ports of the hosts that lead to machines; 256 at most")
-            .changed(by: .operatorsSet).since(6),
+        Field(
+            "publish", \.publications, .records().expanding("port"),
+            "Ports of the hosts that lead to machines; 256 at most"
+        )
+        .changed(by: .operatorsSet).since(6).itemized { $0.publications.map(\.summary) },
         Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Key of `outside` in tunnels. Not read")
             .only(in: .api).written { router, _ in router.outside != .none }.since(6),
     ]

@@ -151,7 +151,7 @@ extension BGPPeer: Record {
     package static let blank = BGPPeer(.blank, system: 0)
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "In a network of the port, unless `far`").required(),
+        Field("address", \.address, .address, "In a network of the port, unless `far`").required().identifyingItem(),
         Field("as", \.system, .system, "The peer's autonomous system").required(),
         Field("far", \.isFar, .flag, "The peer is behind other routers"),
         Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5").secret(

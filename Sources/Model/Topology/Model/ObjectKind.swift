@@ -21,6 +21,7 @@ package final class ObjectKind: Sendable, Hashable {
         NeutronResource.kind,
         TenantDefaults.kind,
         Expectations.kind,
+        Protection.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.

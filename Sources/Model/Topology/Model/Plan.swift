@@ -55,6 +55,7 @@ package struct Plan: Sendable, Equatable {
             running?.merge(before, in: current, into: &after, isRecorded: isRecorded)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {
                 port.keepMAC(of: old)
+                if old.originalName != nil { port.originalName = old.originalName }
                 after.content = port
             }
             guard let before else {

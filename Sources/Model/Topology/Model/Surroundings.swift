@@ -16,6 +16,7 @@ package struct Surroundings {
 
     /// Adds the device at the far end of a link.
     package mutating func lend(endOf link: Value, to topology: inout Topology) {
+        let link = Link.spelling.expand(link)
         for kind in [Bridge.kind, Router.kind] {
             guard let key = link[kind.name]?.text.flatMap({ ObjectKey(kind, $0) }), !tenants.contains(key.path.tenant)
             else { continue }

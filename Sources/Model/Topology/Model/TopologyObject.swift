@@ -37,7 +37,8 @@ package struct TopologyObject: Sendable, Equatable {
             var object = base?.as(T.self) ?? T(key)
             object.inherit(from: topology, value, reading.dialect)
             let name = key.name
-            object.read(value, Scope(reading, key.isLabeledByName ? name : key.label, path: name), besides: others)
+            let scope = Scope(reading, key.isLabeledByName ? name : key.label, path: name)
+            _ = reading.resolvingNames(of: key.path.tenant, in: topology) { object.read(value, scope, besides: others) }
             object.restoreOwnedFields(from: topology)
             return object
         }

@@ -63,9 +63,10 @@ package struct Publication: Record {
     package static let blank = Publication()
     package static let fields: [Field] = [
         Field("protocol", \.transport, .choice, "IP protocol"),
-        Field("port", \.ports, .hostPorts, "Ports of the hosts").required(),
-        Field("to", \.machine, .optional(.workload), "The machine's port").excludes("pool"),
-        Field("pool", \.pool, .optional(.name), "Pool of the tenant, in place of `to`"),
+        Field("port", \.ports, .hostPorts, "Ports of the hosts. A list stands for several items").required(),
+        Field("to", \.machine, .optional(.workload), "The machine's port").excludes("pool").mentioning(.path),
+        Field("pool", \.pool, .optional(.name), "Pool of the tenant, in place of `to`").mentioning(
+            .name(kinds: ["pool"])),
         Field("target", \.target, .optional(.number(1...65_535)), "First port there").usually("`port`"),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that publish it").usually("all"),
         Field("address", \.address, .optional(.address), "One address of the hosts").usually("all"),
@@ -93,9 +94,4 @@ extension Form<PortRange> {
         portRange.syntax, portRange.schema,
         parse: { text, _ in PortRange(text).flatMap { $0.first > 0 && $0.first <= $0.last ? $0 : nil } },
         write: portRange.write)
-}
-
-extension Form<String> {
-    /// A port of the same tenant.
-    static let workload = checked("bridge/port") { PortPath("tenant/\($0)") != nil }
 }

@@ -84,7 +84,8 @@ extension Rule: Record {
     package static let fields: [Field] = [
         Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
         Field("match", \.condition, Condition.inRule, "The packets that it is for").inline().usually("all"),
-        Field("action", \.action, actions, "The fate of these packets").required(),
+        Field("action", \.action, actions, "The fate of these packets").required().mentioning(
+            .name(kinds: ["chain"], prefix: "jump ")),
     ]
 
     private static let actions = Form<Action>.described(

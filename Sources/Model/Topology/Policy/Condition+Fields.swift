@@ -8,12 +8,14 @@ extension Condition: Record, CustomStringConvertible {
     package static let fields: [Field] = Array(groups.joined())
 
     private static let groups: [[Field]] = [
-        both("inPort", \.inPorts, ports, "Port by which the packet entered the filtered device"),
-        both("outPort", \.outPorts, ports, "Port by which it leaves that device"),
-        both("inPortGroup", \.inPortGroup, .name, "Port group or security group of `inPort`"),
-        both("outPortGroup", \.outPortGroup, .name, "Port group or security group of `outPort`"),
-        both("ingressPortGroup", \.ingressPortGroup, .name, "Group of the port where it entered the virtual network"),
-        both("traversed", \.traversed, .name, "Bridge or router that it went through"),
+        both("inPort", \.inPorts, ports, "Port by which the packet entered the filtered device", .path),
+        both("outPort", \.outPorts, ports, "Port by which it leaves that device", .path),
+        both("inPortGroup", \.inPortGroup, .name, "Port group or security group of `inPort`", portGroup),
+        both("outPortGroup", \.outPortGroup, .name, "Port group or security group of `outPort`", portGroup),
+        both(
+            "ingressPortGroup", \.ingressPortGroup, .name, "Group of the port where it entered the virtual network",
+            portGroup),
+        both("traversed", \.traversed, .name, "Bridge or router that it went through", .path),
         both("etherType", \.etherType, etherTypes, "EtherType behind VLAN tags"),
         both("sourceMac", \.sourceMAC, macs, "Source MAC"),
         both("destinationMac", \.destinationMAC, macs, "Destination MAC"),
@@ -21,8 +23,8 @@ extension Condition: Record, CustomStringConvertible {
         both("protocol", \.ipProtocol, .ipProtocol, "IP protocol"),
         both("source", \.sources, .set(.addressOrNetwork).nonEmpty, "Source address"),
         both("destination", \.destinations, .set(.addressOrNetwork).nonEmpty, "Destination address"),
-        both("sourceGroup", \.sourceGroup, .name, "Address group of the source"),
-        both("destinationGroup", \.destinationGroup, .name, "Address group of the destination"),
+        both("sourceGroup", \.sourceGroup, .name, "Address group of the source", addressGroup),
+        both("destinationGroup", \.destinationGroup, .name, "Address group of the destination", addressGroup),
         both("dscp", \.dscp, .number(0...63), "DSCP"),
         [Field("fragment", \.fragment, .optional(.choice), "`header`: whole packets and first fragments")],
         both("sourcePort", \.sourcePorts, .set(.portRange).nonEmpty, "Needs protocol tcp, udp or sctp"),
@@ -36,13 +38,15 @@ extension Condition: Record, CustomStringConvertible {
 
     /// A field such as `source`, and its inverse `notSource`.
     private static func both<T>(
-        _ name: String, _ path: WritableKeyPath<Condition, Match<T>?>, _ form: Form<T>, _ help: String
+        _ name: String, _ path: WritableKeyPath<Condition, Match<T>?>, _ form: Form<T>, _ help: String,
+        _ mention: Key.Mention? = nil
     ) -> [Field] {
         func field(_ name: String, isInverted: Bool) -> Field {
             Field(
                 name, Form<T?>.optional(form), help,
                 get: { $0[keyPath: path].flatMap { $0.isInverted == isInverted ? $0.value : nil } },
-                set: { $0[keyPath: path] = $1.map { Match($0, isInverted: isInverted) } })
+                set: { $0[keyPath: path] = $1.map { Match($0, isInverted: isInverted) } }
+            ).mentioning(mention)
         }
         return [
             field(name, isInverted: false),
@@ -50,6 +54,8 @@ extension Condition: Record, CustomStringConvertible {
         ]
     }
 
+    private static let portGroup = Key.Mention.name(kinds: ["port-group", "security-group"])
+    private static let addressGroup = Key.Mention.name(kinds: ["address-group"])
     private static let ports = Form<Set<String>>.set(.checked("device/port", isLocalPort)).nonEmpty
     private static let etherTypes = Form<UInt16>.text(
         "ipv4, ipv6, arp or a number such as 0x88cc", parse: EtherType.number, write: EtherType.name)
@@ -67,13 +73,15 @@ extension Condition: Record, CustomStringConvertible {
 extension Form<UInt8> {
     static let ipProtocol = text(
         "tcp, udp, sctp, icmp, icmpv6, gre, esp, ah, ospf, vrrp or a number", parse: IPProtocol.number,
-        write: IPProtocol.name)
+        write: IPProtocol.name
+    ).matching((IPProtocol.names.map(\.name) + ["[0-9]{1,3}"]).joined(separator: "|"))
 }
 
 extension Form<PortRange> {
     static let portRange = scalar(
         "80, or 8000-8999", .string(pattern: "^[0-9]{1,5}(-[0-9]{1,5})?$"), parse: { text, _ in PortRange(text) },
-        write: { $0.first == $0.last && $1.dialect == .manifest ? .integer(Int($0.first)) : .string($0.description) })
+        write: { $0.first == $0.last && $1.dialect == .manifest ? .integer(Int($0.first)) : .string($0.description) }
+    ).matching("[0-9]{1,5}( *- *[0-9]{1,5})?")
 }
 
 extension Form<ICMPMatch> {

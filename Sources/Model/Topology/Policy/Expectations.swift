@@ -72,13 +72,22 @@ extension Expectations: TenantObject {
     package static let fields: [Field] = [
         Field(
             "expect", \.claims,
-            .list(.checked(Claim.syntax) { $0.utf8.count <= longest && Claim($0, in: "tenant") != nil }),
+            .list(claim),
             "What must hold; \(most) at most"
-        ).always().itemized { $0.claims },
+        ).always().itemized { $0.claims }.mentioning(.expectation),
         Field("byTenant", \.isByTenant, .flag, "The tenant's own key wrote them; ignored in requests").only(in: .api)
             .always(in: .api)
             .unplanned(),
     ]
+    /// Stores `TCP 22` as `tcp 22`, which nodes of all versions read.
+    private static let claim = Form<String>.described(Claim.syntax) { text in
+        guard text.utf8.count <= longest else { return nil }
+        if Claim(text, in: "tenant") != nil { return text }
+        let words = text.split(whereSeparator: \.isWhitespace).map(String.init)
+        // The last three words at most are the protocol, its port and the family. Names keep their case.
+        return (1...3).map { (words.dropLast($0) + words.suffix($0).map { $0.lowercased() }).joined(separator: " ") }
+            .first { Claim($0, in: "tenant") != nil }
+    }.matching(".+ (reaches|cannot +reach) .+")
     package static let columns = [Column(counting: "expect"), Column("byTenant")]
     package static func details(of object: Value) -> (columns: [Column], rows: [Value])? {
         ([Column("expect")], (object["expect"]?.items ?? []).map { ["expect": $0] })

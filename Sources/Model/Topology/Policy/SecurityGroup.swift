@@ -173,12 +173,12 @@ extension SecurityRule: Record {
         Field(
             "group", Form<String>.name, "Security group of the other side, in place of `network`",
             get: { if case .group(let name) = $0.remote { name } else { "" } }, set: { $0.remote = .group($1) }
-        ).excludes("network"),
+        ).excludes("network").mentioning(.name(kinds: ["security-group"])),
         Field(
             "addressGroup", Form<String>.name, "Address group of the other side, in place of `network`",
             get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
             set: { $0.remote = .addressGroup($1) }
-        ).excludes("network", "group"),
+        ).excludes("network", "group").mentioning(.name(kinds: ["address-group"])),
     ]
 
     /// The rule without its id.

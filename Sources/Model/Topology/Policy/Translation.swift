@@ -200,7 +200,8 @@ extension FloatingAddress: Record {
         Field("address", \.address, .address, "The address that others see").required().only(in: .api),
         Field("target", \.target, .address, "The machine's own address").required(),
         Field("port", \.port, .optional(.name), "The router's port towards the others").usually(
-            "the port whose network has the address"),
+            "the port whose network has the address"
+        ).mentioning(.ownPort),
     ]
 
     private static let (one, list) = (Form<Self>.record(), Form<[Self]>.records())

@@ -32,8 +32,9 @@ extension AdvertisedPrefix: Record {
     package static let blank = AdvertisedPrefix(.all(.ipv6))
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("prefix", \.prefix, .network, "/16 to /126; machines make addresses of a /64 only").usually(
-            "the bridge's"),
+        Field("prefix", \.prefix, .network, "/16 to /126; machines make addresses of a /64 only").identifyingItem()
+            .usually(
+                "the bridge's"),
         Field("router", \.isRouted, .flag, "The bridge's router is the default gateway"),
         Field("dns", \.nameServers, .list(.address), "IPv6 name servers; 8 at most").usually("the bridge's `dns`"),
         Field("search", \.search, .list(.domain), "Search domains; 8 at most").usually("the bridge's `dns`"),

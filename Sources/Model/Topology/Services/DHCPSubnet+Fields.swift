@@ -6,7 +6,7 @@ extension DHCPSubnet: Record {
     package static let blank = DHCPSubnet(.all(.ipv4))
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("subnet", \.subnet, .network, "The network").usually("the bridge's"),
+        Field("subnet", \.subnet, .network, "The network").usually("the bridge's").identifyingItem(),
         Field("range", \.ranges, .list(range), "Addresses to lease; 65,536 at most, an IPv6 range within one /64"),
         Field("hosts", \.hosts, .list(host), "Fixed addresses; 1024 at most"),
         Field("server", \.server, .optional(.address), "IPv4: source of answers").usually("the router, else the first"),

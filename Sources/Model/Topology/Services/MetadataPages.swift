@@ -9,7 +9,7 @@ package struct MetadataPages {
 
     package init(of port: Port, in topology: Topology) {
         // cloud-init sets a machine up again when its id changes.
-        id = port.uuid ?? "i-" + shortHash("\(port.path)", 15)
+        id = port.uuid ?? "i-" + shortHash(port.guest?.id ?? port.originalPath, 15)
         metadata = topology.metadata(of: port)
         hostname = metadata.hostname ?? ""
     }

@@ -99,9 +99,10 @@ extension Mirror: TenantObject {
     ]
     package static let fields: [Field] = [
         Field("enabled", \.isEnabled, .flag, "A disabled mirror copies nothing").always(in: .api),
-        Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required(),
+        Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required().mentioning(
+            .path),
         Field("direction", \.direction, .choice, "Of ports: into the device, out of it, or both").always(),
-        Field("to", \.target, targets, "The receiver of the copies").required(),
+        Field("to", \.target, targets, "The receiver of the copies").required().mentioning(.path),
         Field("length", \.length, .optional(.number(lengths)), "Bytes of each frame; userspace engine, not `ipfix`")
             .usually("all"),
         Field("limit", \.limit, .optional(.limit).or("0", nil), "Limit for all copies of one host; 0: none")

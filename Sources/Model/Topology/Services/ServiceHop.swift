@@ -51,7 +51,7 @@ extension ServiceHop: Record {
             "through", Form<[PortPath]>.list(.port),
             "The service's port, or two: the machine's side, then the network's",
             get: \.ports, set: { ($0.near, $0.far) = ($1.first ?? $0.near, $1.last ?? $0.far) }
-        ).required(),
+        ).required().mentioning(.path),
         Field("vlan", \.vlan, .number(1...4094), "Tag of the frames on their way there and back").usually(""),
         Field("direction", \.direction, .choice, "`in`: what the machine sends. `out`: what it gets").always(in: .api),
         Field(

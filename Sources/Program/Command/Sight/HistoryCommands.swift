@@ -3,6 +3,7 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
+import Glibc
 import Topology
 
 /// `selvage history`.
@@ -14,7 +15,6 @@ struct HistoryCommand: ReportingCommand {
 
               selvage history security-group acme/db
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "The kind.") var kind: String?
     @Argument(help: "The object, or the end of its name.") var name: String?
@@ -23,6 +23,7 @@ struct HistoryCommand: ReportingCommand {
     @Option(help: "The number of changes.") var limit = 20
     @Option(help: "Only earlier revisions.") var before: UInt64?
     @Flag(help: "Read the node's local state.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     private static let mostLines = 8
 
@@ -54,15 +55,34 @@ struct HistoryCommand: ReportingCommand {
 struct UndoCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "undo", abstract: "Take back one change of the history.",
-        discussion: "It is refused if one of its objects was changed again. \(ExitStatus.help)")
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        discussion: """
+            It is refused if one of its objects was changed again. Without a revision, it asks first on a terminal.
+
+                selvage undo
+                selvage undo 42 --dry-run
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
-    @Argument(help: "The change, as selvage history numbers it.") var revision: UInt64
+    @Argument(help: "The change, as selvage history numbers it. Default: your latest that is not undone.") var revision:
+        UInt64?
     @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
+        let revision =
+            if let revision { revision } else {
+                try await client.latestChange("undoable", or: "you have no change to undo")
+            }
+        if self.revision == nil, !dryRun, isatty(STDIN_FILENO) == 1 {
+            // All users of a node's socket are one caller.
+            let preview: PlanAnswer = try await client.value(
+                "POST", "/v1/history/\(revision)/undo", query: [("dryRun", "true")])
+            for line in Plans.lines(preview.items).prefix(20) { note(line) }
+            try confirm("Undo revision \(revision)?", false)
+        }
         let plan: PlanAnswer = try await client.value(
             "POST", "/v1/history/\(revision)/undo", query: waiting.query + forcing.query + given(["dryRun": dryRun]))
         try output.show(plan) { Plans.show(plan) }
@@ -73,13 +93,27 @@ struct UndoCommand: ReportingCommand {
 /// `selvage confirm`.
 struct ConfirmCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "confirm", abstract: "Keep a change of selvage apply --confirm.")
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        commandName: "confirm", abstract: "Keep a change that was made with --confirm.",
+        discussion: "    selvage confirm")
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The change.") var revision: UInt64
+    @Argument(help: "The change. Default: your latest unconfirmed one.") var revision: UInt64?
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
+        let revision =
+            if let revision { revision } else {
+                try await client.latestChange("unconfirmed", or: "no change of yours waits for confirmation")
+            }
         let answer = try await client.call("POST", "/v1/history/\(revision)/confirm")
         try output.show(Value(json: answer.body)) { print("revision \(revision) stays") }
+    }
+}
+
+extension ClientOptions {
+    fileprivate func latestChange(_ key: String, or absence: String) async throws -> UInt64 {
+        guard let revision = try await get("/v1/history/latest")[key]?.text.flatMap(UInt64.init) else {
+            throw Complaint("\(absence)\n    selvage history lists all changes", ExitStatus.notFound)
+        }
+        return revision
     }
 }

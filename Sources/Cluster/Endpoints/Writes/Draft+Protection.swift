@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+import Topology
+
+extension Draft {
+    /// The bound ports that the change deletes, or whose `hostBridge` it takes away.
+    package var disconnectedPorts: [Port] {
+        let renamed = Set(renamedPorts.map(\.old.path))
+        var lost = deletedPorts.filter { !renamed.contains($0.path) }
+        for case (let key, let object?) in changed where key.kind == Bridge.kind {
+            guard topology.bridges[key.path]?.hostBridge != object.as(Bridge.self)?.hostBridge else { continue }
+            lost += topology.ports.ports(of: key.path).filter { $0.guest != nil }
+        }
+        return lost.filter { $0.host != nil && !$0.isMonitor }.sorted { $0.path < $1.path }
+    }
+
+    /// Those of ``disconnectedPorts`` whose tenants are protected before the change: a fragment lacks `protected` too.
+    package func protectedPorts() -> [Port] {
+        disconnectedPorts.filter {
+            topology[Protection(of: $0.path.device.tenant).key]?.as(Protection.self)?.isProtected == true
+        }
+    }
+
+    func refuseDisconnecting() throws(APIError) {
+        let byTenant = Dictionary(grouping: protectedPorts(), by: \.path.device.tenant)
+        if byTenant.isEmpty { return }
+        let problems = byTenant.sorted { $0.key < $1.key }.prefix(Problem.maxReported).map { tenant, ports in
+            let names =
+                ports.prefix(10).map(\.path.localName).joined(separator: ", ")
+                + (ports.count > 10 ? " and \(ports.count - 10) more" : "")
+            return Problem(
+                "tenant \(tenant)", "is protected, and this manifest would disconnect \(names)",
+                remedy:
+                    "to add a fragment, pass --merge; to rename a port, use selvage rename; to disconnect them, pass --allow-disconnect (allowDisconnect=true)"
+            )
+        }
+        throw APIError(
+            409, "protected", "The tenant is protected",
+            problems.map { "\($0.object) \($0.reason)" }.joined(separator: "; "), problems: problems)
+    }
+
+    private var deletedPorts: [Port] { changed.compactMap { $1 == nil ? topology[$0]?.as(Port.self) : nil } }
+
+    var renamedPorts: [(old: Port, new: Port)] {
+        let deleted = deletedPorts
+        return deleted.isEmpty
+            ? []
+            : Port.renames(
+                deleted: deleted, created: changed.compactMap { topology[$0] == nil ? $1?.as(Port.self) : nil })
+    }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Machines
+import Manifest
+import Topology
+
+/// `apply --merge`: a manifest adds to the objects that exist, and removes nothing.
+extension Editor {
+    package mutating func merge(manifest root: Value) throws {
+        let inline = ObjectKind.all.filter { $0.layout == .top || $0.layout == .mapWithDefault }
+        let sections = ObjectKind.sections(.plain)
+        var own = root
+        if own.isObject { own.members.removeAll { $0.key.hasPrefix("x-") } }
+        _ = reading.members(own, "", known: inline.flatMap(\.keyNames) + sections.map(\.section) + ["tenants", "lab"])
+        for kind in inline { try mergeInline(kind, named: "default", of: root) }
+        for kind in sections { try mergeSection(kind, root[kind.section], within: nil) }
+        // Bridges first: other objects may name their ports and subnets in short.
+        let kinds = [Bridge.kind] + ObjectKind.sections(.ofTenant).filter { $0 != Bridge.kind }
+        let tenants = reading.members(root["tenants"], "tenants").filter { reading.name($0.key, $0.name, "tenant") }
+        for tenant in tenants {
+            _ = reading.members(
+                tenant.value, tenant.key, known: kinds.map(\.section) + TenantSettings.kind.editableKeys.map(\.name))
+            for kind in kinds { try mergeSection(kind, tenant.value[kind.section], within: tenant.key) }
+            try mergeInline(TenantSettings.kind, named: tenant.key, of: tenant.value)
+        }
+        // Links come last, when all devices exist.
+        for tenant in tenants {
+            for kind in kinds where kind.layout == .devices {
+                for device in tenant.value[kind.section]?.members ?? [] {
+                    guard let key = ObjectKey(kind, "\(tenant.key)/\(device.key)") else { continue }
+                    try addLinks(device.value["links"]?.items ?? [], to: key, merges: true)
+                }
+            }
+        }
+    }
+
+    private mutating func mergeInline(_ kind: ObjectKind, named name: String, of parent: Value) throws {
+        let names = kind.editableKeys.map(\.name)
+        let own = parent.members.filter { names.contains($0.key) }
+        if !own.isEmpty, let key = ObjectKey(kind, name) {
+            try merge(Value(.object(own), at: parent.position), into: key)
+        }
+    }
+
+    mutating func mergeSection(_ kind: ObjectKind, _ section: Value?, within parent: String?) throws {
+        let entries = kind.entries(of: section, at: parent ?? kind.section, reading)
+        if let author, let limit = objectLimit, result.touchedCount + entries.count > limit {
+            throw MachineError(
+                .invalid, "tenant \(author)",
+                "the limit objectsPerChange is \(limit), and this change names more objects", "split the change")
+        }
+        for entry in entries where reading.name(entry.key, entry.name, kind.words) {
+            guard let key = ObjectKey(kind, (parent.map { $0 + "/" } ?? "") + entry.key) else { continue }
+            var value = kind.type.spelling.expand(entry.value)
+            if value.isObject, kind.layout != .map { value[kind.layout == .list ? "name" : "links"] = nil }
+            try merge(value, into: key)
+        }
+    }
+
+    private mutating func merge(_ fragment: Value, into key: ObjectKey) throws {
+        try checkAccess(to: key)
+        var given = fragment
+        // As with `apply`, repeating a binding doesn't move a workload back after a migration.
+        let binding = given["host"]?.text.flatMap { host in
+            given["interface"]?.text.map { RunningState.Binding.bound(host: host, interface: $0) }
+        }
+        if binding != nil, binding == topology[key]?.as(Port.self)?.appliedBinding {
+            given.members.removeAll { $0.key == "host" || $0.key == "interface" }
+        }
+        let mistakes = reading.mistakes.count
+        let merged = reading.resolvingNames(of: key.path.tenant, in: topology) {
+            ListEditor.merging(given, into: fields(of: key), keys: key.kind.editableKeys, scope(of: key))
+        }
+        guard reading.mistakes.count == mistakes else { return }
+        try store(merged, at: key)
+        if binding != nil, var port = topology[key]?.as(Port.self) {
+            port.appliedBinding = binding
+            result.put(port)
+        }
+    }
+}

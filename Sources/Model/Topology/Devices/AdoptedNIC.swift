@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+
+/// The guest NIC that a port was created for when a hypervisor plugged it into a ``Bridge/hostBridge``.
+package struct AdoptedNIC: Record {
+    package var id = ""
+    package var name: String?
+    package var host = ""
+    package var interface: String?
+    package var deletedAt: UInt32?
+
+    package static let blank = AdoptedNIC()
+    package static let fields: [Field] = [
+        Field("id", \.id, .line, "The hypervisor's identity of the NIC").required(),
+        Field("name", \.name, .optional(.name), "The guest's name"),
+        Field("host", \.host, .name, "The host whose hypervisor has the guest").required(),
+        Field("interface", \.interface, .optional(.line), "The hypervisor's interface while the guest runs"),
+        Field(
+            "deletedAt", \.deletedAt, .optional(.number(0...UInt32.max)),
+            "Unix time since which no hypervisor has the NIC"),
+    ]
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import ArgumentParser
+import Client
+import Foundation
+import Manifest
+
+/// The files of `apply` and `diff`, which form one manifest.
+struct ManifestOptions: ParsableArguments {
+    @Argument(
+        help: .init("Manifests, or directories of them; \"-\" is standard input.", valueName: "file"),
+        completion: .file())
+    var paths: [String] = []
+    @Option(
+        name: [.customShort("f"), .customLong("file")],
+        help: .init("The same as an argument; may be repeated.", valueName: "file"), completion: .file())
+    var files: [String] = []
+    @Flag(help: "Add to the existing objects and their lists, and remove nothing.") var merge = false
+    @Flag(help: "Keep the objects that the manifest omits. Those that it names are replaced; see --merge.") var keep =
+        false
+    @Flag(help: "Delete ports that are in use, even in a protected tenant.") var allowDisconnect = false
+
+    func validate() throws {
+        if paths.isEmpty, files.isEmpty {
+            throw ValidationError("name a manifest, a directory, or - for standard input")
+        }
+    }
+
+    func send(to client: ClientOptions, query: [(String, String)]) async throws -> PlanAnswer {
+        let all = try ManifestFile.files(at: files + paths)
+        let body = Array(try ManifestFile.text(joining: all).utf8)
+        let name = all.count > 1 ? "the manifests" : all[0] == "-" ? "standard input" : all[0]
+        // Older nodes refuse parameters that they don't know. `keep` makes sure that none deletes for a merge.
+        let flags = [("merge", merge), ("keep", keep || merge), ("allowDisconnect", allowDisconnect)].filter(\.1).map {
+            ($0.0, "true")
+        }
+        return try await client.ask { client in
+            let response = try await client.call(
+                "POST", "/v1/apply", query: query + flags + [("file", name)], body: body, type: "application/yaml")
+            return try JSONDecoder().decode(PlanAnswer.self, from: Data(response.body))
+        }
+    }
+}
+
+/// `selvage apply`.
+struct ApplyCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "apply", abstract: "Update tenants to match a manifest.",
+        discussion: """
+            A tenant in the manifest loses the objects that the manifest omits, unless you pass --merge. Other tenants, hosts \
+            and zones stay as they are. All files form one atomic change. Applying them again changes nothing.
+
+                selvage apply network.yaml --dry-run
+                selvage apply networks/ --wait
+                selvage apply --merge new-port.yaml
+
+            \(ExitStatus.help)
+            """)
+    @OptionGroup var manifest: ManifestOptions
+    @OptionGroup var change: ChangeOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+
+    func perform() async throws { try change.report(try await manifest.send(to: client, query: change.query)) }
+}
+
+/// `selvage diff`.
+struct DiffCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "diff", abstract: "Show the changes that a manifest would make.",
+        discussion: """
+                selvage diff network.yaml
+
+            Exit status 0 when nothing would change, 1 when something would, 2 for trouble such as mistakes in the file, 5 without a node or quorum.
+            """)
+    @OptionGroup var manifest: ManifestOptions
+    @OptionGroup var output: OutputOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+
+    func perform() async throws {
+        let plan: PlanAnswer
+        do { plan = try await manifest.send(to: client, query: [("dryRun", "true")]) } catch
+            where ExitStatus.of(error) == ExitStatus.failed
+        { throw Complaint("\(error)", ExitStatus.trouble) }
+        try output.show(plan) { Plans.show(plan) }
+        if !plan.items.isEmpty { throw ExitCode(1) }
+    }
+}

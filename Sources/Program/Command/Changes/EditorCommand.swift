@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import ArgumentParser
+import Client
+import Editing
+import Fields
+import Foundation
+import Manifest
+import Topology
+
+/// `selvage edit`.
+struct EditorCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "edit", abstract: "Change an object in your text editor.",
+        discussion: """
+            Opens the object's keys in $VISUAL or $EDITOR, and applies those that you change. If the change is refused, the editor \
+            opens again with the reason. Text that wasn't applied stays in a file.
+
+                selvage edit router shop/gw
+
+            \(ExitStatus.help)
+            """)
+    @OptionGroup var object: ObjectArguments
+    @Option(help: .init("Continue with the text that an earlier attempt left.", valueName: "file"), completion: .file())
+    var resume: String?
+    @OptionGroup var change: ChangeOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+
+    func perform() async throws {
+        let (name, current) = try await load()
+        let file = try resume.map(EditedFile.init(resuming:)) ?? EditedFile(creating: current)
+        let header = "\(try object.kind.words) \(name). Save and quit to apply your changes."
+        var (comment, refused) = (header, nil as (text: String, error: any Error)?)
+        let plan: PlanAnswer
+        do {
+            while true {
+                let text = try file.edit(comment: comment)
+                if let refused, refused.text == text { throw refused.error }
+                do {
+                    plan = try await client.edit(.set, object.kind, name, file.changes(), query: change.query)
+                    break
+                } catch  where isatty(STDIN_FILENO) == 1 {
+                    refused = (text, error)
+                    comment = "\(header)\nNot applied; quit without a change to give up.\n\("\(error)" as TerminalText)"
+                    guard ExitStatus.of(error) == ExitStatus.conflict else { continue }
+                    comment +=
+                        "\nSaving again overwrites these new values:\n" + (try file.rebase(onto: try await load().text))
+                }
+            }
+        } catch {
+            throw Complaint(
+                "\(error)\nyour text is kept: selvage edit \(object.kindName) \(name) --resume \(file.path)",
+                ExitStatus.of(error))
+        }
+        if plan.applied || plan.items.isEmpty {
+            file.remove()
+        } else {
+            note("to apply it: selvage edit \(object.kindName) \(name) --resume \(file.path)")
+        }
+        try change.report(plan)
+    }
+
+    private func load() async throws -> (name: String, text: String) {
+        let response = try await client.call(
+            "GET", "/v1/export", query: [("kind", object.kind.name), ("name", object.name)])
+        guard let name = response.headers["selvage-name"] else {
+            throw Complaint("the node is too old for selvage edit: upgrade it")
+        }
+        return (name, String(decoding: response.body, as: UTF8.self))
+    }
+}
+
+/// The text that the user edits, and beside it the text that it started from. Their directory is private: they may have secrets.
+private struct EditedFile {
+    let path: String
+    private var basePath: String { path + ".base" }
+    private static let commentPrefix = "#: "
+
+    init(resuming path: String) throws {
+        self.path = path
+        guard access(basePath, R_OK) == 0 else {
+            throw Complaint("--resume \(path): name a file that selvage edit has left", ExitStatus.usage)
+        }
+    }
+
+    init(creating text: String) throws {
+        var template = Array(
+            FileManager.default.temporaryDirectory.appending(path: "selvage-edit-XXXXXX").path.utf8CString)
+        guard
+            let directory = template.withUnsafeMutableBufferPointer({
+                $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
+            })
+        else {
+            throw Complaint("cannot create a temporary directory: \(String(cString: strerror(errno)))\n    set TMPDIR")
+        }
+        path = directory + "/object.yaml"
+        try write(text, to: basePath)
+        try write(text == "{}\n" ? "" : text, to: path)
+    }
+
+    /// Runs the editor, and returns the user's text. The comment stands below it, so that line numbers in errors stay right.
+    func edit(comment: String) throws -> String {
+        try write(
+            try text() + comment.split(whereSeparator: \.isNewline).map { Self.commentPrefix + $0 + "\n" }.joined(),
+            to: path)
+        // The variables may have arguments. The editor must stay in this process group to use the terminal.
+        let script = #"eval "exec ${VISUAL:-${EDITOR:-$(command -v editor || echo vi)}} \"\$0\"""#
+        let arguments = ["sh", "-c", script, path].map { (word: String) in strdup(word) }
+        defer { for argument in arguments { free(argument) } }
+        var (process, status, attributes, signals) = (pid_t(), Int32(1), posix_spawnattr_t(), sigset_t())
+        posix_spawnattr_init(&attributes)
+        defer { posix_spawnattr_destroy(&attributes) }
+        // The threads of tasks block signals, and the editor would inherit that.
+        posix_spawnattr_setsigmask(&attributes, &signals)
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
+        if posix_spawn(&process, "/bin/sh", nil, &attributes, arguments + [nil], environ) == 0 {
+            let interrupt = signal(SIGINT, SIG_IGN)
+            while waitpid(process, &status, 0) < 0, errno == EINTR {}
+            signal(SIGINT, interrupt)
+        }
+        guard status == 0 else {
+            throw Complaint("the editor failed, so nothing was applied\n    check $VISUAL and $EDITOR")
+        }
+        return try text()
+    }
+
+    /// The keys that the user changed, with the values that they must still have in the cluster.
+    func changes() throws -> Value {
+        let (base, text) = (try YAMLReader.parse(ManifestFile.text(at: basePath), file: basePath), try text())
+        // An emptied file cancels, as in Git.
+        let edited = text.allSatisfy(\.isWhitespace) ? base : try YAMLReader.parse(text, file: path)
+        guard edited.isObject else { throw Complaint("\(path): write KEY: VALUE lines") }
+        if let empty = edited.members.first(where: \.value.isNull) {
+            throw Complaint(
+                "\(path):\(empty.position.line): \(empty.key) has no value\n    fill it in, or delete the line to restore the default"
+            )
+        }
+        let keys = Set((base.members + edited.members).map(\.key)).filter { base[$0] != edited[$0] }
+        func values(_ record: Value) -> Value { Value(.object(keys.map { .init($0, record[$0] ?? .null) })) }
+        return ["fields": values(edited), "expected": values(base)]
+    }
+
+    /// Takes the current values of the changed keys as the new base. Returns those that differ, for the user to see.
+    func rebase(onto text: String) throws -> String {
+        let current = try YAMLReader.parse(text, file: "the object")
+        var (base, shown) = (try YAMLReader.parse(ManifestFile.text(at: basePath), file: basePath), [:] as Value)
+        for key in try changes()["fields"]?.members.map(\.key) ?? [] where base[key] != current[key] {
+            (base[key], shown[key]) = (current[key], current[key] ?? .null)
+        }
+        try write(ManifestWriter.write(fields: base), to: basePath)
+        return ManifestWriter.write(fields: shown)
+    }
+
+    func remove() {
+        unlink(path)
+        unlink(basePath)
+        rmdir(URL(fileURLWithPath: path).deletingLastPathComponent().path)
+    }
+
+    private func text() throws -> String {
+        let lines = try ManifestFile.text(at: path).split(omittingEmptySubsequences: false) {
+            $0 == "\n" || $0 == "\r\n"
+        }
+        let text = lines.filter { !$0.hasPrefix(Self.commentPrefix) }.joined(separator: "\n")
+        return text.hasSuffix("\n") ? text : text + "\n"
+    }
+
+    private func write(_ text: String, to path: String) throws {
+        try Data(text.utf8).write(to: URL(fileURLWithPath: path), options: .atomic)
+    }
+}

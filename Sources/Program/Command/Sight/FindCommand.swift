@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+import ArgumentParser
+import Fields
+import Wire
+
+/// `selvage find`.
+struct FindCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "find", abstract: "Find objects by address, MAC, name, interface or label.",
+        discussion: """
+            Leased addresses count too. A whole IP address matches exactly; other text matches any part. Exit status 3 if nothing matches.
+
+                selvage find 10.0.1.11
+                selvage find tap100i0
+                selvage find app=web
+            """)
+    @Argument(help: "The text to look for.") var text: String
+    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @OptionGroup var output: OutputOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
+
+    func perform() async throws {
+        let mac = Reading(.manifest).read(.mac, .string(text), "", "")
+        let isMAC = mac != nil && !text.allSatisfy(\.isHexDigit)
+        let answer = try await client.get(
+            "/v1/search", given(["text": isMAC ? mac?.description : text, "tenant": tenant, "limit": 1000]))
+        var rows = answer["items"]?.items ?? []
+        if let address = IPAddress(text) {
+            rows.removeAll { row in row["addresses"]?.items.contains(.text(address)) != true }
+        } else if let count = answer["count"]?.text.flatMap({ Int($0) }), count > rows.count {
+            note("\(count - rows.count) more match: give more text, or --tenant")
+        }
+        let columns = ["kind", "name", "addresses", "mac", "host", "interface", "state", "groups"].map { Column($0) }
+        try output.show(rows) {
+            output.table(
+                columns.map(\.title), rows.map { row in columns.map { $0.cell(row) } }, none: "nothing matches \(text)")
+        }
+        if rows.isEmpty { throw ExitCode(ExitStatus.notFound) }
+    }
+}
