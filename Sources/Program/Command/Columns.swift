@@ -4,18 +4,38 @@ import Wire
 /// Aligns text in columns, which stay apart however long the words are.
 enum Columns {
     /// Pads each column to its longest cell, with two spaces in between and no trailing spaces.
-    static func lines(_ rows: [[String]]) -> [String] {
+    ///
+    /// - Parameter width: the longest line. Cells that don't fit continue below, so no text is lost.
+    static func lines(_ rows: [[String]], width: Int? = nil) -> [String] {
         // Escape before measuring, because escapes are wider.
         let rows = rows.map { $0.map(\.escapingControlCharacters) }
-        var widths: [Int] = []
-        for row in rows {
-            widths += Array(repeating: 0, count: max(0, row.count - widths.count))
-            for (index, cell) in row.enumerated() { widths[index] = max(widths[index], cell.count) }
+        let widths = widths(of: rows, within: width)
+        return rows.flatMap { row in
+            let cells = zip(row, widths).map { width == nil ? [$0] : $0.wrapped(to: $1) }
+            return (0..<(cells.map(\.count).max() ?? 1)).map { number in
+                let line = zip(cells, widths).map { pad($0.dropFirst(number).first ?? "", $1) }.joined(separator: gap)
+                return line.lastIndex { $0 != " " }.map { String(line[...$0]) } ?? ""
+            }
         }
-        return rows.map { row in
-            let line = row.enumerated().map { pad($0.element, widths[$0.offset]) }.joined(separator: "  ")
-            return line.lastIndex { $0 != " " }.map { String(line[...$0]) } ?? ""
+    }
+
+    private static let gap = "  "
+
+    /// Narrows the widest columns first. Words stay whole while possible, because users copy names and addresses.
+    private static func widths(of rows: [[String]], within total: Int?) -> [Int] {
+        let columns = (0..<(rows.map(\.count).max() ?? 0)).map { index in rows.compactMap { $0.dropFirst(index).first }
         }
+        var widths = columns.map { min($0.map(\.count).max() ?? 0, total ?? .max) }
+        guard let total else { return widths }
+        let longestWords = columns.map { $0.flatMap { $0.split(separator: " ") }.map(\.count).max() ?? 0 }
+        for minimum in [longestWords, widths.map { _ in 1 }] {
+            while widths.reduce(0, +) + gap.count * (widths.count - 1) > total,
+                let widest = widths.indices.filter({ widths[$0] > minimum[$0] }).max(by: { widths[$0] < widths[$1] })
+            {
+                widths[widest] -= 1
+            }
+        }
+        return widths
     }
 
     /// Width of a column, including the space that follows.

@@ -93,6 +93,6 @@ enum LabPrinter {
     }
 
     static func table(_ header: [String], _ rows: [[String]]) {
-        for line in Columns.lines([header] + rows) { print(line) }
+        for line in Columns.lines([header] + rows, width: terminalWidth()) { print(line) }
     }
 }

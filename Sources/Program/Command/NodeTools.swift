@@ -48,10 +48,8 @@ struct TraceCommand: ReportingCommand {
 
     private func show(_ answer: TraceAnswer) {
         print("\(answer.host)  revision \(answer.revision)")
-        let width = answer.steps.map { $0[1].count }.max() ?? 0
-        for step in answer.steps {
-            print("  " + pad(step[0], 7) + " " + pad(step[1], width) + "  " + step[2])
-        }
+        let steps = answer.steps.map { [pad($0[0], 6), $0[1], $0[2]] }
+        for line in Columns.lines(steps, width: output.width.map { $0 - 2 }) { print("  " + line) }
         print("verdict  \(answer.verdict)")
         print("match    " + answer.match.map { "\($0[0])=\($0[1])" }.joined(separator: ", "))
         print("flow     \(answer.flow)")

@@ -9,12 +9,16 @@ struct OutputOptions: ParsableArguments {
         case table, wide, json, yaml
     }
 
-    @Option(name: .shortAndLong, help: "Output format. A wide table keeps zeros and empty columns.") var output = Format
+    @Option(
+        name: .shortAndLong, help: "Output format. A wide table keeps all details, and ignores the terminal's width.")
+    var output = Format
         .table
     @Flag(help: "Short for --output json.") var json = false
 
     var format: Format { json ? .json : output }
     var isTable: Bool { format == .table || format == .wide }
+    /// The longest line of a table; `nil` is unlimited.
+    var width: Int? { format == .wide ? nil : terminalWidth() }
 
     /// Prints the value in the selected format. `table` prints it for people.
     func show(_ value: @autoclosure () throws -> some Encodable, _ table: () throws -> Void) throws {
@@ -33,7 +37,7 @@ struct OutputOptions: ParsableArguments {
         let shown = header.indices.filter { column in
             format == .wide || rows.contains { !["", "-"].contains($0[column]) }
         }
-        for line in Columns.lines(([header] + rows).map { row in shown.map { row[$0] } }) { print(line) }
+        for line in Columns.lines(([header] + rows).map { row in shown.map { row[$0] } }, width: width) { print(line) }
     }
 
     /// Prints pairs of a name and a number, without zeros.

@@ -77,7 +77,7 @@ struct ObserveCommand: ReportingCommand {
             }
             let lines =
                 output.isTable
-                ? Columns.lines(news.map(Self.cells))
+                ? Columns.lines(news.map(Self.cells), width: output.width)
                 : try news.map { String(decoding: try JSONEncoder().encode($0), as: UTF8.self) }
             guard writeOut(Array(lines.map { $0 + "\n" }.joined().utf8)) else { return }
             if case let before = last?.leftOut ?? 0, answer.leftOut > before {
