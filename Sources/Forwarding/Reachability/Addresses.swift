@@ -37,13 +37,16 @@ extension Addresses {
 
     /// Addresses, networks and ranges of one family. Most of all is written as `0.0.0.0/0`, and exceptions with `not`.
     var words: [String] {
-        guard let family = ranges.first.map({ IPAddress(number: $0.lowerBound).family }) else { return [] }
+        guard let family else { return [] }
         let rest = Addresses(all: family).subtracting(self)
         return rest.size < size
             ? ["\(Prefix.all(family))"] + rest.ranges.map { "not " + Self.word($0) } : ranges.map(Self.word)
     }
 
-    private var size: UInt128 { ranges.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } }
+    /// The family of the first address.
+    var family: AddressFamily? { ranges.first.map { IPAddress(number: $0.lowerBound).family } }
+
+    var size: UInt128 { ranges.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } }
 
     private static func word(_ range: Range<UInt128>) -> String {
         let (first, last) = (IPAddress(number: range.lowerBound), IPAddress(number: range.upperBound - 1))

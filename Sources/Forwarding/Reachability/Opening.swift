@@ -14,6 +14,8 @@ package struct Opening: Codable, Sendable, Equatable {
         package var count: Int
         /// Those that clients use; empty for the ports' own.
         package var addresses: [String]
+        /// The same in a few words, for display. Nodes up to 0.4.0 send none.
+        package var summary: String?
     }
 
     package var from: End
@@ -77,9 +79,11 @@ extension Search {
     ///
     /// - Parameters:
     ///   - viewer: the tenant that mustn't learn of others.
+    ///   - groupSizes: the member counts of the security groups that summaries may name.
     ///   - users: the open connections of a passage.
     func openings(
-        _ ways: [Way: [OpenServices]], for viewer: String?, users: ((Way, OpenServices) -> Set<ConnectionTuple>)? = nil
+        _ ways: [Way: [OpenServices]], for viewer: String?, groupSizes: [DevicePath: Int] = [:],
+        users: ((Way, OpenServices) -> Set<ConnectionTuple>)? = nil
     )
         -> [Opening]
     {
@@ -117,9 +121,16 @@ extension Search {
         rows.merge(\.from.terminals, []) { $0.formUnion($1) }
         closeMeshes(&rows)
         rows.merge(\.to.terminals, []) { $0.formUnion($1) }
+        if rows.isEmpty { return [] }
+        let summary = EndSummary(self, groupSizes: groupSizes)
+        func summarized(_ end: Row.End, _ preposition: String) -> Opening.End {
+            var whole = describe(end)
+            whole.summary = summary.text(of: whole, end.terminals, end.addresses, preposition: preposition)
+            return whole
+        }
         return rows.map { row, open in
             Opening(
-                from: describe(row.from), to: describe(row.to), services: Service.words(row.services),
+                from: summarized(row.from, "as"), to: summarized(row.to, "at"), services: Service.words(row.services),
                 family: row.families == partition.families || !row.from.addresses.isEmpty || !row.to.addresses.isEmpty
                     ? nil : row.families == [.ipv4] ? "ipv4" : "ipv6",
                 sourcePort: row.sourcePort == FirstPacket.usualPort ? nil : row.sourcePort, rules: row.rules,
