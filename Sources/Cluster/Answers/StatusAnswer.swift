@@ -24,6 +24,20 @@ package struct StatusAnswer: Codable, Sendable {
     package var alarms: [RaisedAlarm]?
     /// Risks that an operator may have chosen. They are no problems.
     package var warnings: [String]?
+    /// Changes that wait for `selvage confirm`, if there are any.
+    package var unconfirmed: [UnconfirmedChange]?
+
+    /// A change that was made with `--confirm`.
+    package struct UnconfirmedChange: Codable, Sendable {
+        package var revision: UInt64
+        /// The time from the change to its rollback.
+        package var confirmSeconds: UInt32
+
+        package init(revision: UInt64, confirmSeconds: UInt32) {
+            self.revision = revision
+            self.confirmSeconds = confirmSeconds
+        }
+    }
 
     /// An ``Alarm``. Its kind is text, because newer nodes may have more kinds.
     package struct RaisedAlarm: Codable, Sendable {
@@ -31,12 +45,15 @@ package struct StatusAnswer: Codable, Sendable {
         package var subject: String
         package var cause: String
         package var remedy: String
+        /// Hosts whose failure explains the alarm, if the node knows of any.
+        package var downHosts: [String]?
 
-        package init(kind: String, subject: String, cause: String, remedy: String) {
+        package init(kind: String, subject: String, cause: String, remedy: String, downHosts: [String] = []) {
             self.kind = kind
             self.subject = subject
             self.cause = cause
             self.remedy = remedy
+            self.downHosts = downHosts.isEmpty ? nil : downHosts
         }
     }
 

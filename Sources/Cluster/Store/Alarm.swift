@@ -74,12 +74,15 @@ package struct Alarm: Hashable, Sendable {
     package var subject: String
     package var cause: String
     package var remedy: String
+    /// Hosts whose failure fully explains the alarm. `selvage status` lists the alarm as an effect of that failure.
+    package var downHosts: [String]
 
-    package init(_ kind: Kind, about subject: String = "", _ cause: String, remedy: String) {
+    package init(_ kind: Kind, about subject: String = "", _ cause: String, remedy: String, downHosts: [String] = []) {
         self.kind = kind
         self.subject = subject
         self.cause = cause
         self.remedy = remedy
+        self.downHosts = downHosts
     }
 
     package var text: String { "\(cause): \(remedy)" }

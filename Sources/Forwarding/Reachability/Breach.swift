@@ -14,6 +14,8 @@ package struct Breach: Codable, Sendable, Equatable {
     package var isCertain: Bool
     /// For an undecided one: the expected path could exist only through tenants that are too large to analyze.
     package var needsOtherTenants = false
+    /// Set where the analysis shows what to change.
+    package var remedy: String?
 
     private enum CodingKeys: CodingKey { case tenant, expectation, evidence, isCertain }
 
@@ -98,19 +100,21 @@ extension Topology {
         let search = Search(
             region, Partition([region], parties: claims.flatMap { [$0.from, $0.to] }), tenant: tenant, budget: budget)
         return claims.map { claim in
-            func breach(_ evidence: String, isCertain: Bool) -> Breach {
-                Breach(tenant: tenant, expectation: claim.text, evidence: evidence, isCertain: isCertain)
+            func breach(_ evidence: String, isCertain: Bool, remedy: String? = nil) -> Breach {
+                Breach(
+                    tenant: tenant, expectation: claim.text, evidence: evidence, isCertain: isCertain, remedy: remedy)
             }
             if let name = missing(claim.from) ?? missing(claim.to) {
-                return breach("there is no \(name)", isCertain: true)
+                return breach("there is no \(name)", isCertain: true, remedy: "create it, or remove the expectation")
             }
-            let evidence = claim.reaches ? search.missingWay(of: claim) : search.forbiddenWay(of: claim)
+            let forbidden = claim.reaches ? nil : search.forbiddenWay(of: claim)
+            let evidence = claim.reaches ? search.missingWay(of: claim) : forbidden?.evidence
             // Whether the result rests on a way that was found, or on none being there.
             let hasWay = (evidence == nil) == claim.reaches
             if let gap = search.takeGaps().filter({ $0.mayHideWays != hasWay }).map({ $0.text(for: tenant) }).min() {
                 return breach(gap, isCertain: false)
             }
-            return evidence.map { breach($0, isCertain: true) }
+            return evidence.map { breach($0, isCertain: true, remedy: forbidden?.remedy) }
         }
     }
 
@@ -141,9 +145,9 @@ extension Claim {
 }
 
 extension Search {
-    fileprivate func forbiddenWay(of claim: Claim) -> String? {
+    fileprivate func forbiddenWay(of claim: Claim) -> (evidence: String, remedy: String)? {
         ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family).compactMap {
-            way, passages in
+            way, passages -> (String, String)? in
             guard let passage = passages.first else { return nil }
             let ends = [way.from, way.to].map {
                 isForeign($0) || $0 == way.from && Transit.isEntry(passage.probe.destination) ? "outside" : name(of: $0)
@@ -155,8 +159,19 @@ extension Search {
             }
             if [way.from, way.to].contains(where: isForeign) { packet = service }
             let rules = passage.rules.filter { $0.tenant == tenant }.map { "; \($0.list), rule \($0.rule)" }.joined()
-            return "\(packet) from \(ends[0]) reaches \(way.from == way.to ? "its neighbor" : ends[1])\(rules)"
-        }.min()
+            let evidence = "\(packet) from \(ends[0]) reaches \(way.from == way.to ? "its neighbor" : ends[1])\(rules)"
+            return (evidence, remedy(closing: way))
+        }.min { $0 < $1 }
+    }
+
+    private func remedy(closing way: Way) -> String {
+        guard !isForeign(way.to), let server = byID[way.to]?.port, server.isOfWorkload else {
+            return "block it with an out rule in the client's security group, or with a chain on the router"
+        }
+        if server.security.isEmpty {
+            return "\(server.path) has no security group: selvage set port \(server.path) security=GROUP"
+        }
+        return "narrow the security group rule that allows it, or change the groups of \(server.path)"
     }
 
     /// Each port of one party must reach each of the other. For addresses and the outside, any one will do.

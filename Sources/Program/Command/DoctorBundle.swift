@@ -43,7 +43,8 @@ struct DoctorBundle {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         var sections: [Section] = [
-            ("versions", Self.versions), ("findings", DoctorPrinter.lines(report).joined(separator: "\n")),
+            ("versions", Self.versions),
+            ("findings", DoctorPrinter(report: report, brevity: .unlimited).lines.joined(separator: "\n")),
             ("measurements", String(decoding: try encoder.encode(patient.examination.hosts), as: UTF8.self)),
         ]
         sections += await answers()

@@ -14,17 +14,18 @@ import Wire
 /// `selvage doctor`.
 struct DoctorCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "doctor", abstract: "Try all that Selvage needs of hosts and network, and say how to mend it.",
+        commandName: "doctor", abstract: "Check host and network prerequisites, and suggest fixes.",
         discussion: """
             It tries ports by TCP and UDP, tunnels with packets of full size, clocks, certificates, disks, the kernel's \
             modules, and looks for other programs on Selvage's ports and interfaces.
 
-              selvage doctor              a running cluster: all nodes, in both directions. Otherwise this host
-              selvage doctor TOKEN        before join: also the way to the cluster. The token stays valid
+                selvage doctor    # all nodes of a running cluster; otherwise this host
 
-            Two hosts, of which at least the first has no running node:
-              n2$ selvage doctor --wait-for 192.0.2.1
-              n1$ selvage doctor 192.0.2.2
+            Before a join, pass the token to check the path to the cluster too. The token stays valid. \
+            To check two hosts, of which at least the waiting one has no running node:
+
+                selvage doctor --wait-for 192.0.2.1    # on 192.0.2.2
+                selvage doctor 192.0.2.2               # on 192.0.2.1
 
             Exit status 1 when there is a problem.
             """)
@@ -115,7 +116,9 @@ struct DoctorCommand: ReportingCommand {
         if !waitFor.isEmpty { try await wait(&patient) }
         await visit(&patient)
         let report = DoctorReport(judging: patient.examination)
-        try output.show(report) { for line in DoctorPrinter.lines(report) { print(line) } }
+        let printer = DoctorPrinter(
+            report: report, symptoms: patient.symptoms, silent: patient.silentHosts, brevity: output.brevity)
+        try output.show(report) { for line in printer.lines { print(line) } }
         if let bundle {
             patient.hasJournal = lab == nil && isOfThisHost && client.socket == nil && data == nil
             try await DoctorBundle(patient, report).write(to: bundle)
@@ -200,25 +203,5 @@ struct DoctorCommand: ReportingCommand {
         }
         visitor.paths = visits.map(\.path)
         patient.examination.hosts += [visitor] + visits.compactMap(\.host)
-    }
-}
-
-/// Prints the report of `selvage doctor`.
-enum DoctorPrinter {
-    /// Longest text of a finding, bytes. Texts may come from other hosts.
-    private static let textBytes = 1000
-
-    static func lines(_ report: DoctorReport) -> [String] {
-        func line(_ label: String, _ text: String) -> String { pad(label, 13) + printable(text, limit: textBytes) }
-        var lines = report.passed.map { line("ok", $0.summary) }
-        // Problems come last, where the eye is.
-        for severity in Finding.Severity.allCases.reversed() {
-            for finding in report.findings where finding.severity == severity {
-                let label = severity == .unchecked ? "not checked" : severity.rawValue
-                lines += [line(label, "\(finding.thing): \(finding.reason)"), line("", "  " + finding.remedy)]
-            }
-        }
-        let count = report.findings.count { $0.severity == .problem }
-        return lines + [count == 0 ? "no problems" : count == 1 ? "1 problem" : "\(count) problems"]
     }
 }

@@ -30,6 +30,9 @@ struct Patient: Sendable {
     var examination = Examination()
     /// The nodes that have answered.
     var nodes: [Node] = []
+    /// The problems that these nodes report themselves.
+    var symptoms: [Symptom] = []
+    var silentHosts: [String] { examination.absences.filter { $0.isMissing($0.host) }.map(\.host) }
     /// The stored topology of a stopped node.
     var storedTopology: Topology?
     /// Paths of nodes' logs, by host.
@@ -97,7 +100,11 @@ extension Patient {
             }
             if let status {
                 nodes.append(node)
-                examination.problems = (examination.problems ?? []) + Self.problems(in: status)
+                let reported = Symptom.all(in: status)
+                symptoms += reported
+                examination.problems =
+                    (examination.problems ?? [])
+                    + reported.map { NodeProblem(status.host, $0.cause, remedy: $0.remedy) }
             } else if examination.absences.last?.isMissing(node.name) != true {
                 examination.absences.append(Absence(node.name, .silent(reason: "it doesn't report its status")))
             }
@@ -125,26 +132,6 @@ extension Patient {
             }
         }
         return outcome ?? .absent(.silent(reason: "it didn't answer in \(seconds) s"))
-    }
-
-    private static func problems(in status: StatusAnswer) -> [NodeProblem] {
-        let host = status.host
-        let alarms = status.alarms ?? []
-        var problems = alarms.map { NodeProblem(host, $0.cause, remedy: $0.remedy) }
-        problems += status.problemsWithoutAlarm.map { NodeProblem(host, $0) }
-        if let seconds = status.staleSeconds, !alarms.contains(where: { $0.kind == Alarm.Kind.leader.rawValue }) {
-            problems.append(
-                NodeProblem(
-                    host, "it has had no leader for \(Int(seconds)) s",
-                    remedy: "start or reconnect a majority of the voters: selvage cluster list"))
-        }
-        for port in status.ports where !port.isBound {
-            problems.append(
-                NodeProblem(
-                    host, "\(port.port) is not bound: \(port.problem ?? "?")",
-                    remedy: "start its machine, or: selvage unbind \(port.port)"))
-        }
-        return problems
     }
 }
 

@@ -69,7 +69,7 @@ def printing(c):
     check("answers stand under the host's name", list(json.loads(c.ask("n1", "tunnels", "--json"))) == ["n1"])
     check("all tenants are listed", c.ask("n1", "get", "tenants").split()[-2:] == ["acme", "provider"])
     status = c.ask("n3", "status")
-    check("status begins with the problems of all hosts", status.startswith("problem:") and "n2: acme/web/a is not bound" in status)
+    check("status has a verdict and the problems of all hosts", status.startswith("DEGRADED:") and "n2: acme/web/a is not bound" in status)
     c.places["n2"].run("ip", "link", "add", "tap0", "type", "veth")
     check("and marks an interface that is down", wait_for(lambda: "link down" in c.ask("n3", "status"), 10, "the mark"))
     check("bgp status names a missing interface", "none0" in c.ask("n1", "bgp", "status"))

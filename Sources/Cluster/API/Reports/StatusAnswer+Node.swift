@@ -47,9 +47,13 @@ extension StatusAnswer {
         let raised = node.replica.alarms.all
         problems += raised.map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) }
         alarms = raised.map {
-            RaisedAlarm(kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy)
+            RaisedAlarm(
+                kind: $0.kind.rawValue, subject: $0.subject, cause: $0.cause, remedy: $0.remedy, downHosts: $0.downHosts
+            )
         }
         self.warnings = topology.tunnelWarnings(at: agent.host)
+        let trials = node.replica.withState { $0.trials }.sorted { $0.key < $1.key }
+        if !trials.isEmpty { unconfirmed = trials.map { UnconfirmedChange(revision: $0, confirmSeconds: $1.seconds) } }
         guard staleSeconds != nil else { return }
         let nodes = node.replica.state.nodes
         for peer in replica?.peers ?? [] {

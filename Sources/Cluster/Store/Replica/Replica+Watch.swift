@@ -198,7 +198,10 @@ extension Replica {
         let lagging = all.filter { !$0.isDown && ($0.node != id || ownShortfall == nil) }
         alarms.set(
             .lagging, lagging.map { Alarm(.lagging, about: transport.name(of: $0.node), $0.cause, remedy: $0.remedy) })
-        alarms.set(.reserve, raft.status.leader == nil ? nil : Self.reserveAlarm(all, voters: raft.members.voters))
+        let lost = all.filter { raft.members.voters.contains($0.node) }
+        var reserve = raft.status.leader == nil ? nil : Self.reserveAlarm(lost, voters: raft.members.voters)
+        if lost.allSatisfy(\.isDown) { reserve?.downHosts = lost.map { transport.name(of: $0.node) } }
+        alarms.set(.reserve, reserve)
     }
 
     /// The alarm for voters that don't count. One or two voters promise no reserve.

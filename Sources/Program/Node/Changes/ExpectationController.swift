@@ -39,19 +39,54 @@ struct ExpectationController: NodeService, Reconciler {
         var alarms: [Alarm] = []
         for tenant in tenants.sorted() {
             try Task.checkCancellation()
-            let breaches = try await threads.run(on: .shared, for: Topology.cluster) {
-                working?.breaches(of: tenant).sorted { $0.isCertain && !$1.isCertain } ?? []
-            }
-            let remedy =
-                "look for failed hosts and pool members, and for new workloads; selvage history --all shows what was changed"
-            alarms += breaches.prefix(Self.maxAlarmsPerTenant).map {
-                Alarm(
-                    .expectation, about: $0.subject, $0.text,
-                    remedy: $0.isCertain ? remedy : "it isn't fully enforced: name fewer ports in it, or remove it")
+            alarms += try await threads.run(on: .shared, for: Topology.cluster) { [replica] in
+                working.map { Self.alarms(of: tenant, in: $0, configured: replica.state.topology) } ?? []
             }
         }
         tested = working
         replica.alarms.set(.expectation, alarms)
+    }
+
+    private static func alarms(of tenant: String, in working: Topology, configured: Topology) -> [Alarm] {
+        let breaches = working.breaches(of: tenant).sorted { $0.isCertain && !$1.isCertain }
+        if breaches.isEmpty { return [] }
+        let lost = working.ports.values.filter {
+            $0.path.device.tenant == tenant && !$0.isEnabled && configured.ports[$0.path]?.isEnabled == true
+        }
+        let hosts = Set(lost.compactMap(\.host)).sorted()
+        // Dead hosts are the cause only if the expectation would hold with them.
+        let remaining = hosts.isEmpty ? breaches : working.reviving(lost, of: tenant).breaches(of: tenant)
+        return breaches.prefix(maxAlarmsPerTenant).map { breach in
+            guard breach.isCertain else {
+                return Alarm(
+                    .expectation, about: breach.subject, breach.text,
+                    remedy: "it isn't fully enforced: name fewer ports in it, or remove it")
+            }
+            guard let own = remaining.first(where: { $0.expectation == breach.expectation }) else {
+                return Alarm(
+                    .expectation, about: breach.subject, "\(breach.subject) is broken: a workload's host is down",
+                    remedy: "restore \(hosts.joined(separator: ", ")), or move the workloads", downHosts: hosts)
+            }
+            return Alarm(
+                .expectation, about: own.subject, own.text,
+                remedy: own.remedy
+                    ?? "check rules, routes and pool members; selvage history --all shows what was changed")
+        }
+    }
+}
+
+extension Topology {
+    /// The topology as it would be if some ports worked again, and with them their pool members.
+    fileprivate func reviving(_ lost: [Port], of tenant: String) -> Topology {
+        var topology = self
+        for port in lost { topology.ports[port.path]?.isEnabled = true }
+        let addresses = Set(lost.flatMap(\.addresses).map(\.address))
+        for pool in pools.values(of: tenant) where pool.monitor != nil {
+            for (index, member) in pool.members.enumerated() where addresses.contains(member.address) {
+                topology.pools[pool.path]?.members[index].state = .up
+            }
+        }
+        return topology
     }
 }
 

@@ -25,7 +25,8 @@ extension Agent {
                 {
                     continue
                 }
-                let (cause, remedy) = explain(topology.pools[pool], virtual.address.family, router.path, dead: dead)
+                let (cause, remedy, hosts) = explain(
+                    topology.pools[pool], virtual.address.family, router.path, dead: dead)
                 let subject =
                     Transit.contains(Prefix(virtual.address))
                     ? "item \(virtual.id)" : "virtual address \(virtual.address)"
@@ -34,7 +35,7 @@ extension Agent {
                         .pool, about: "\(router.path) \(virtual.id)",
                         "\(subject) of router \(router.path) has no member: "
                             + "in pool \(pool), \(cause)",
-                        remedy: "\(remedy); see selvage member \(pool)"))
+                        remedy: "\(remedy); see selvage member \(pool)", downHosts: hosts))
             }
         }
         return alarms
@@ -57,14 +58,14 @@ extension Agent {
 
     private func explain(
         _ pool: Pool?, _ family: AddressFamily, _ router: DevicePath, dead: Set<String>
-    ) -> (cause: String, remedy: String) {
+    ) -> (cause: String, remedy: String, downHosts: [String]) {
         let members = pool?.members.filter { $0.address.family == family } ?? []
-        if members.isEmpty { return ("there is no IPv\(family.rawValue) member", "add one") }
+        if members.isEmpty { return ("there is no IPv\(family.rawValue) member", "add one", []) }
         let configured = members.filter { $0.state == .up && $0.weight > 0 }
-        if configured.isEmpty { return ("all drain, are set down or have no weight", "set one up") }
+        if configured.isEmpty { return ("all drain, are set down or have no weight", "set one up", []) }
         let hosts = configured.map { host(of: $0, behind: router, among: dead) }
-        if hosts.contains(nil) { return ("health checks fail", "start a server") }
-        let names = Set(hosts.compactMap(\.self)).sorted().joined(separator: ", ")
-        return ("all are on hosts that don't answer (\(names))", "bring a host back")
+        if hosts.contains(nil) { return ("health checks fail", "start a server", []) }
+        let names = Set(hosts.compactMap(\.self)).sorted()
+        return ("all are on hosts that don't answer (\(names.joined(separator: ", ")))", "bring a host back", names)
     }
 }
