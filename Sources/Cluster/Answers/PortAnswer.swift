@@ -27,6 +27,8 @@ package struct PortAnswer: Codable, Sendable {
     package var counts: [Count]
     package var leases: [StateAnswer.Lease]
     package var names: [String]
+    /// The bridge's security groups, if they apply because the port has none of its own.
+    package var defaultGroups: [String]?
     /// Up to a hundred, of those that rules or translations track.
     package var connections: [StateAnswer.Connection]
     /// Hosts whose counts are missing.

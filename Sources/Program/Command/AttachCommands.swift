@@ -15,12 +15,13 @@ struct AttachCommand: ReportingCommand {
             """ + ExitStatus.help)
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The bridge, as tenant/bridge.") var bridge: String
+    @Argument(help: "The bridge, as tenant/bridge or a unique name.") var bridge: String
     @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
 
     func perform() async throws {
+        let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)
         let leg = try HostLeg(named: bridge)
         let request: Value = [
             "bridge": .string(bridge), "owner": .string(HostLeg.owner), "security": .array(security.map(Value.string)),
@@ -42,9 +43,10 @@ struct DetachCommand: ReportingCommand {
         discussion: "Ports that containers of the bridge publish on this host stop working.\n\n" + ExitStatus.help)
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The bridge, as tenant/bridge.") var bridge: String
+    @Argument(help: "The bridge, as tenant/bridge or a unique name.") var bridge: String
 
     func perform() async throws {
+        let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)
         let interface = try HostLeg(named: bridge).boundInterface
         guard
             let settings = try await client.get("/v1/interfaces").items.first(where: {

@@ -12,8 +12,7 @@ private enum Binding {
         _ name: String, _ client: ClientOptions, _ query: [(String, String)],
         _ body: (inout Value) throws -> Void
     ) async throws -> ChangeAnswer {
-        let kind = try Objects.kind("port")
-        let path = "/v1/ports/\(percentEncoded(try Objects.name(name, of: kind)))"
+        let path = "/v1/ports/\(percentEncoded(name))"
         var refused: (port: Value, error: APIRefusal)?
         while true {
             var port: Value = try await client.value("GET", path)
@@ -56,13 +55,14 @@ struct BindCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port.") var port: String
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
     @Argument(help: "The host.") var host: String
     @Argument(help: "The interface there.") var interface: String
     @Flag(help: "If the port is bound on another host, move it only when the machine sends its first frame here.")
     var onFirstFrame = false
 
     func perform() async throws {
+        let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
         var waits = false
         let answer = try await Binding.change(port, client, waiting.query) { resource in
             let place: Value = ["host": .string(host), "interface": .string(interface)]
@@ -89,10 +89,11 @@ struct UnbindCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port.") var port: String
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
     @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.") var from: String?
 
     func perform() async throws {
+        let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
         var isElsewhere = false
         var owner: String?
         let answer = try await Binding.change(port, client, waiting.query) { resource in
@@ -130,11 +131,12 @@ struct MigrateCommand: ReportingCommand {
     @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @Option(help: "Seconds to wait at most.") var waitSeconds = 10
-    @Argument(help: "The port, as tenant/device/port.") var port: String
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
     @Argument(help: "The host that it moves to.") var host: String
     @Option(help: "The interface on the new host, if its name differs.") var interface: String?
 
     func perform() async throws {
+        let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
         var old = ""
         try await waitForState()
         let query = [("wait", "true"), ("waitSeconds", "\(waitSeconds)"), ("moves", "true")]

@@ -32,7 +32,7 @@ struct MemberCommand: ReportingCommand {
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The pool, as tenant/pool. Omit to show all pools.") var pool: String?
+    @Argument(help: "The pool, as tenant/pool or a unique name. Omit to show all pools.") var pool: String?
     @Argument(
         help:
             "The member: an address, BRIDGE/PORT, a name or alias of ports, or 'group NAME'; with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
@@ -58,7 +58,8 @@ struct MemberCommand: ReportingCommand {
     }
 
     func perform() async throws {
-        guard let pool else { return try await showAll() }
+        guard let name = pool else { return try await showAll() }
+        let pool = try await Objects.resolve(name, of: Pool.kind, client, stale: stale)
         guard let address else { return try await show(pool) }
         try await change(address, of: pool)
     }
@@ -74,7 +75,7 @@ struct MemberCommand: ReportingCommand {
     private var query: [(String, String)] { stale ? [("stale", "true")] : [] }
 
     private func members(of pool: String) async throws -> [MemberAnswer] {
-        let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))/members"
+        let path = "/v1/pools/\(percentEncoded(pool))/members"
         return try await client.value("GET", path, query: query)
     }
 
@@ -130,7 +131,7 @@ struct MemberCommand: ReportingCommand {
 
     private func change(_ member: String, of pool: String) async throws {
         var new = try parse(member).value(.api)
-        let path = "/v1/pools/\(percentEncoded(try Objects.name(pool, of: Pool.kind)))"
+        let path = "/v1/pools/\(percentEncoded(pool))"
         var resource: Value = try await client.value("GET", path)
         var members = resource["members"]?.items ?? []
         var place = members.firstIndex { Self.name($0) == Self.name(new) }

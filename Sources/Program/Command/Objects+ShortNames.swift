@@ -7,31 +7,19 @@ extension Objects {
     static func resolve(
         _ text: String, of kind: ObjectKind, _ client: ClientOptions, tenant: String? = nil, stale: Bool = false
     ) async throws -> String {
-        try await resolve(text, of: [kind], client, tenant: tenant, stale: stale)
-    }
-
-    /// - Parameter kinds: kinds that share their names, as bridges and routers do.
-    static func resolve(
-        _ text: String, of kinds: [ObjectKind], _ client: ClientOptions, tenant: String? = nil, stale: Bool = false
-    ) async throws -> String {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count < kinds[0].naming.rawValue, parts.allSatisfy({ isValidName($0) }) else {
-            return try name(text, of: kinds[0])
+        guard parts.count < kind.naming.rawValue, parts.allSatisfy({ isValidName($0) }) else {
+            return try name(text, of: kind)
         }
-        var objects: [Value] = []
-        for kind in kinds { objects += try await list(client, kind, given(["tenant": tenant, "stale": stale])) }
-        return try expand(text, of: kinds, among: objects)
-    }
-
-    static func expand(_ text: String, of kinds: [ObjectKind], among objects: [Value]) throws -> String {
+        let objects = try await list(client, kind, given(["tenant": tenant, "stale": stale]))
         let matches = objects.filter { $0["name"]?.text?.hasSuffix("/" + text) == true }
         // A link is named after the device that it leads to, and a workload often has the same name.
         let unlinked = matches.filter { $0["peer"] == nil }
         let names = (unlinked.isEmpty ? matches : unlinked).compactMap { $0["name"]?.text }
         if names.count == 1 { return names[0] }
         if names.isEmpty {
-            let kind = kinds.map(\.words).joined(separator: " or ")
-            throw Complaint("\(text): not the name of a \(kind): see selvage get \(kinds[0].plural)", ExitStatus.usage)
+            throw Complaint(
+                "\(text): not the name of a \(kind.words): see selvage get \(kind.plural)", ExitStatus.usage)
         }
         throw Complaint(
             "\(text): matches \(names.count) names: write more, such as \(names.prefix(4).joined(separator: " or "))",

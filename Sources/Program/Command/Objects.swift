@@ -60,13 +60,23 @@ enum Objects {
 extension OutputOptions {
     /// Prints objects by the columns that their kind declares.
     func table(_ kind: ObjectKind, _ objects: [Value]) {
-        table([Column("name")] + kind.type.columns + [Column("revision")], of: objects, none: "no \(kind.plural)")
+        let rows = kind == Port.kind ? objects.map(withoutInternals) : objects
+        table([Column("name")] + kind.type.columns + [Column("revision")], of: rows, none: "no \(kind.plural)")
     }
 
     /// Prints the parts of an object, such as rules or members; the object itself if it has none.
     func details(_ kind: ObjectKind, _ object: Value) {
         guard let (columns, rows) = kind.type.details(of: object), !rows.isEmpty else { return table(kind, [object]) }
         table(columns, of: rows, none: "")
+    }
+
+    /// Drops a MAC that no NIC is known to have, and the tunnel key unless the table is wide.
+    private func withoutInternals(_ port: Value) -> Value {
+        var port = port
+        if format != .wide { port["tunnelKey"] = nil }
+        let origin = port["macSource"]?.text.flatMap(Port.MACOrigin.init)
+        if origin == .suggested || port["kind"] == "bridge" && port["peer"] != nil { port["mac"] = nil }
+        return port
     }
 
     private func table(_ columns: [Column], of rows: [Value], none: String) {

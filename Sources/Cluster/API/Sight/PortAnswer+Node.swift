@@ -108,6 +108,7 @@ extension PortAnswer {
         }.values.sorted {
             ($1.direction, $0.reason ?? "", $0.rule ?? "") < ($0.direction, $1.reason ?? "", $1.rule ?? "")
         }
+        if case let groups = topology.security(of: port), groups != port.security { defaultGroups = groups.sorted() }
         let domain = port.peer == nil ? topology.bridges[port.path.device]?.names?.domain : nil
         names =
             domain.map { domain in

@@ -65,7 +65,12 @@ extension GetCommand {
         let items = answer.items.filter { port == nil || $0.port == port?.description }
         if items.isEmpty {
             if let port { throw Complaint("\(port): no such workload: see selvage get workloads", ExitStatus.notFound) }
-            try await checkFilters()
+            var filtered = self
+            if let device {
+                filtered.device = try await Objects.resolve(
+                    device, of: Bridge.kind, client, tenant: tenant, stale: true)
+            }
+            try await filtered.checkFilters()
         }
         try output.show(items) { output.table(items) }
         answer.noteOmittedRows()

@@ -4,6 +4,9 @@ import Wire
 
 extension OutputOptions {
     func details(_ port: PortAnswer) {
+        if let groups = port.defaultGroups {
+            print("security: \(groups.joined(separator: ", ")) (default of the bridge)")
+        }
         print("state: \(port.state)")
         if let problem = port.problem { print("problem: \(problem)") }
         for lease in port.leases { print("lease: \(lease.address), \(Int(lease.leftSeconds)) s left") }

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import ArgumentParser
+import Client
+import Fields
+import Foundation
+import Topology
+
+/// `selvage describe`.
+struct DescribeCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "describe", abstract: "Show one object and its related objects.")
+    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "The kind.", completion: .objectKinds) var kind: String
+    @Argument(help: "The object.", completion: .objectNames) var name: String
+    @Flag(help: "Read the node's local state.") var stale = false
+
+    func perform() async throws {
+        let isNode = kind == "node" || kind == "nodes"
+        let kind = try Objects.kind(isNode ? "host" : ["workload", "workloads"].contains(kind) ? "port" : kind)
+        let query = stale ? [("stale", "true")] : []
+        let status = kind.naming == .ofDevice ? try await portStatus() : nil
+        let name = isNode ? name : try await Objects.resolve(status?.port ?? name, of: kind, client, stale: stale)
+        let object = isNode ? try await node() : try await Objects.one(client, kind, name, query)
+        if kind == SecurityGroup.kind, output.isTable, let path = DevicePath(name) {
+            return await SecurityGroupPrinter(client: client, output: output).show(object, at: path)
+        }
+        // Ports can be listed by the device or the host that they are on.
+        let filter = kind.layout == .devices ? "device" : kind.name
+        let parts = ObjectKind.all.filter { $0.naming == .ofDevice && ["device", "host"].contains(filter) }
+        var whole = object
+        if let status { whole["live"] = try Value(json: Array(JSONEncoder().encode(status))) }
+        for part in parts {
+            whole[part.plural] = .array(try await Objects.list(client, part, query + [(filter, name)]))
+        }
+        try output.show(whole) {
+            for line in object.yamlLines { print(line) }
+            if let status { output.details(status) }
+            for part in parts {
+                let items = whole[part.plural]?.items ?? []
+                print("\(part.plural)\(filter == "host" ? " on it" : ""): \(items.isEmpty ? "none" : "")")
+                if !items.isEmpty { output.table(part, items) }
+            }
+        }
+    }
+
+    /// `nil` if the node is too old, or lacks the port. The request for the object then tells which.
+    private func portStatus() async throws -> PortAnswer? {
+        do { return try await client.value("GET", "/v1/port-status", query: [("port", name)]) as PortAnswer } catch let
+            refusal as APIRefusal where refusal.status == 404 && PortPath(name) != nil
+        { return nil }
+    }
+
+    private func node() async throws -> Value {
+        let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+        return try Value(json: Array(JSONEncoder().encode(cluster.node(named: name))))
+    }
+}
