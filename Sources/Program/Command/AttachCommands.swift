@@ -12,13 +12,16 @@ struct AttachCommand: ReportingCommand {
             The host reaches the bridge's machines, and containers can publish ports. Machines reach the host's services at that \
             address, unless security groups forbid it. The interface comes back after a boot.
 
-            """ + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage attach acme/web --security admin
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The bridge, as tenant/bridge or a unique name.") var bridge: String
+    @Argument(help: "The bridge, as tenant/bridge or a unique name.", completion: .bridges) var bridge: String
     @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)
@@ -40,10 +43,16 @@ struct AttachCommand: ReportingCommand {
 struct DetachCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "detach", abstract: "Take this host out of a virtual network.",
-        discussion: "Ports that containers of the bridge publish on this host stop working.\n\n" + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        discussion: """
+            Ports that containers of the bridge publish on this host stop working.
+
+                selvage detach acme/web
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The bridge, as tenant/bridge or a unique name.") var bridge: String
+    @Argument(help: "The bridge, as tenant/bridge or a unique name.", completion: .bridges) var bridge: String
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)

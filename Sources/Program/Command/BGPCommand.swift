@@ -8,6 +8,9 @@ import Lab
 struct BGPCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bgp", abstract: "Show the BGP sessions of uplinks, with received and announced routes.",
+        discussion: """
+                selvage bgp status
+            """,
         subcommands: [Status.self], defaultSubcommand: Status.self)
 
     /// `selvage bgp status`.
@@ -16,10 +19,12 @@ struct BGPCommand: AsyncParsableCommand {
             commandName: "status", abstract: "Show uplinks and their BGP sessions, and why one isn't established.",
             discussion: """
                 RECEIVED counts the routes from a peer, ACCEPTED those that pass the filters, TOLD the routes announced to it.
+
+                    selvage bgp status --host h1 -o wide
                 """)
 
-        @OptionGroup var node: NodeOptions
         @OptionGroup var output: OutputOptions
+        @OptionGroup var node: NodeOptions
 
         func perform() async throws { try await node.report(Reports.uplinks, output: output, show: show) }
 

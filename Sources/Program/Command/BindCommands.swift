@@ -51,15 +51,18 @@ struct BindCommand: ReportingCommand {
             For hooks of hypervisors: when a machine starts, with its tap device. The interface may come later than the \
             binding. A port that is bound elsewhere moves; see selvage migrate.
 
-            """ + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage bind acme/web/vm1 h1 tap0
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
-    @Argument(help: "The host.") var host: String
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
+    @Argument(help: "The host.", completion: .hosts) var host: String
     @Argument(help: "The interface there.") var interface: String
     @Flag(help: "If the port is bound on another host, move it only when the machine sends its first frame here.")
     var onFirstFrame = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
@@ -85,12 +88,19 @@ struct BindCommand: ReportingCommand {
 struct UnbindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "unbind", abstract: "Unbind a port from its interface.",
-        discussion: "For hooks of hypervisors: when a machine has stopped.\n\n" + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        discussion: """
+            For hooks of hypervisors: when a machine has stopped.
+
+                selvage unbind acme/web/vm1 --from h1
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
-    @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.") var from: String?
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
+    @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.", completion: .hosts)
+    var from: String?
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
@@ -127,13 +137,16 @@ struct MigrateCommand: ReportingCommand {
             Call it when the machine has stopped at the old host and is about to go on at the new one. The interface there \
             may come later.
 
-            """ + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage migrate acme/web/vm1 h2 --interface tap3
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @Option(help: "Seconds to wait at most.") var waitSeconds = 10
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.") var port: String
-    @Argument(help: "The host that it moves to.") var host: String
+    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
+    @Argument(help: "The host that it moves to.", completion: .hosts) var host: String
     @Option(help: "The interface on the new host, if its name differs.") var interface: String?
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)

@@ -14,6 +14,8 @@ extension CompletionKind {
 
     static let ports = names(of: Port.kind)
     static let devices = names(of: Bridge.kind, Router.kind)
+    static let bridges = names(of: Bridge.kind)
+    static let pools = names(of: Pool.kind)
     static let hosts = names(of: Host.kind)
     static let tenants = names(of: TenantSettings.kind)
 

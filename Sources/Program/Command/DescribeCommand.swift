@@ -9,12 +9,16 @@ import Topology
 /// `selvage describe`.
 struct DescribeCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "describe", abstract: "Show one object and its related objects.")
-    @OptionGroup(title: "Connection") var client: ClientOptions
+        commandName: "describe", abstract: "Show one object and its related objects.",
+        discussion: """
+                selvage describe port vm1
+                selvage describe security-group acme/web
+            """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The kind.", completion: .objectKinds) var kind: String
     @Argument(help: "The object.", completion: .objectNames) var name: String
     @Flag(help: "Read the node's local state.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let isNode = kind == "node" || kind == "nodes"

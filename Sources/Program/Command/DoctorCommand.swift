@@ -42,8 +42,8 @@ struct DoctorCommand: ReportingCommand {
     var bundle: String?
     @Option(help: "Directory of the node. Default: \(NodeDirectory.standard).") var data: String?
     @OptionGroup(title: "Hosts without a node") var planned: PlannedNode
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     /// The settings that a host will get, or that those at the named addresses have.
     struct PlannedNode: ParsableArguments {

@@ -13,19 +13,19 @@ struct GetCommand: ReportingCommand {
             Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")), \(tables.joined(separator: ", ")). \
             The singular works too. Workloads are the ports of VMs and containers, with their state, leases and groups.
 
-              selvage get workloads
-              selvage get ports --tenant acme
-              selvage get port acme/web/vm1 -o yaml
+                selvage get workloads
+                selvage get ports --tenant acme
+                selvage get port acme/web/vm1 -o yaml
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "The kind.", completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
     @Argument(help: "The object: tenant/device/port, tenant/device, or a unique end of that.", completion: .objectNames)
     var name: String?
-    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @Option(help: "Only this tenant's objects.", completion: .tenants) var tenant: String?
     @Option(help: "Only ports of this device.", completion: .devices) var device: String?
     @Option(help: "Only ports on this host.", completion: .hosts) var host: String?
     @Flag(help: "Read the node's local state: works without a quorum.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         if kind == "node" || kind == "nodes" { return try await ClusterCommand.List.show(name, client, output) }

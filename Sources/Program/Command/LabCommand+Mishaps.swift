@@ -17,9 +17,9 @@ extension LabCommand {
             discussion: """
                 Cuts add up. The same command with --end takes one back, selvage lab heal all of them.
 
-                  selvage lab cut h1 h2                          h2 receives nothing from h1
-                  selvage lab cut h1,h2 h3 --port udp/7420       as a firewall on h3 would
-                  selvage lab cut h1 h2,h3 --both --mtu 1400     as a bad switch port would
+                    selvage lab cut h1 h2                      # h2 receives nothing from h1
+                    selvage lab cut h1,h2 h3 --port udp/7420   # a firewall on h3
+                    selvage lab cut h1 h2,h3 --both --mtu 1400 # a bad switch port
                 """)
         @OptionGroup var options: Options
         @Argument(help: "The sending hosts, with commas between them.") var from: String
@@ -54,9 +54,9 @@ extension LabCommand {
             discussion: """
                 A running node sees the change at once. Other programs than Selvage don't see it.
 
-                  selvage lab clock h1 --behind 10m
-                  selvage lab clock h1,h2,h3 --ahead 5y
-                  selvage lab clock h1                     right again
+                    selvage lab clock h1 --behind 10m
+                    selvage lab clock h1,h2,h3 --ahead 5y
+                    selvage lab clock h1                     right again
                 """)
         @OptionGroup var options: Options
         @Argument(help: "The hosts, with commas between them.") var hosts: String
@@ -92,6 +92,8 @@ extension LabCommand {
                   rollback   kill the node, and start it from that copy
                   clone      start a second node from a copy of the disk, at another address
                   ok         end full, hang and clone
+
+                    selvage lab disk h1 full
                 """)
         @OptionGroup var options: Options
         @Argument(help: "The host.") var host: String

@@ -15,12 +15,12 @@ struct LabCommand: AsyncParsableCommand {
         discussion: """
             Hosts and machines become network namespaces inside one user namespace; each host runs a node of its own.
 
-              selvage lab up cluster-examples/two-tenants.yaml
-              selvage lab check
-              selvage lab exec acme/web/vm1 -- ping 10.0.2.21
-              selvage lab kill h1                  and see what goes on
-              selvage lab partition h1 h2,h3
-              selvage lab down
+                selvage lab up cluster-examples/two-tenants.yaml
+                selvage lab check
+                selvage lab exec acme/web/vm1 -- ping 10.0.2.21
+                selvage lab kill h1                  and see what goes on
+                selvage lab partition h1 h2,h3
+                selvage lab down
             """,
         subcommands: [
             Up.self, Down.self, Status.self, Check.self, Apply.self, Exec.self, Ping.self, Kill.self,
@@ -44,7 +44,10 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Up: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "up", abstract: "Start a lab, check what its manifest expects, and leave it running.")
+            commandName: "up", abstract: "Start a lab, check what its manifest expects, and leave it running.",
+            discussion: """
+                    selvage lab up network.yaml --lab demo
+                """)
         @Argument(help: "A manifest with a lab part. Default: a built-in example.") var file: String?
         @Option(name: .customLong("lab"), help: "Name of the lab. Default: the file's name.") var name: String?
         @Flag(help: "Start only; do not check.") var noCheck = false
@@ -74,7 +77,10 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Down: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "down", abstract: "End a lab. Nothing is left behind.")
+            commandName: "down", abstract: "End a lab. Nothing is left behind.",
+            discussion: """
+                    selvage lab down --lab demo
+                """)
         @OptionGroup var options: Options
         @Flag(help: "End all labs.") var all = false
 
@@ -101,7 +107,11 @@ struct LabCommand: AsyncParsableCommand {
     }
 
     struct Status: ParsableCommand {
-        static let configuration = CommandConfiguration(commandName: "status", abstract: "Show hosts and machines.")
+        static let configuration = CommandConfiguration(
+            commandName: "status", abstract: "Show hosts and machines.",
+            discussion: """
+                    selvage lab status
+                """)
         @OptionGroup var options: Options
         @OptionGroup var output: OutputOptions
 
@@ -115,7 +125,11 @@ struct LabCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",
             abstract: "Check what the manifest expects: who must reach whom, and who must not.",
-            discussion: "Exit status 0 when everything is as expected, 1 when something is not.")
+            discussion: """
+                Exit status 0 when everything is as expected, 1 when something is not.
+
+                    selvage lab check
+                """)
         @OptionGroup var options: Options
         @OptionGroup var output: OutputOptions
 
@@ -134,7 +148,11 @@ struct LabCommand: AsyncParsableCommand {
     struct Apply: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "apply", abstract: "Apply a manifest to the running lab.",
-            discussion: "The whole manifest is checked first; if anything is wrong, nothing changes.")
+            discussion: """
+                The whole manifest is checked first; if anything is wrong, nothing changes.
+
+                    selvage lab apply network.yaml
+                """)
         @Argument(help: "The manifest.") var file: String
         @OptionGroup var options: Options
 
@@ -153,8 +171,8 @@ struct LabCommand: AsyncParsableCommand {
             discussion: """
                 The command runs in the current directory.
 
-                selvage lab exec acme/web/vm1 -- ping 10.0.2.21
-                selvage lab exec h1 -- tcpdump -Z root -ni eth0    (in a lab that root started)
+                    selvage lab exec acme/web/vm1 -- ping 10.0.2.21
+                    selvage lab exec h1 -- tcpdump -Z root -ni eth0    # if root started the lab
                 """)
         @OptionGroup var options: Options
         @Argument(help: "A machine, as tenant/device/port, or a host.") var place: String
@@ -167,7 +185,11 @@ struct LabCommand: AsyncParsableCommand {
     }
 
     struct Ping: ParsableCommand {
-        static let configuration = CommandConfiguration(commandName: "ping", abstract: "Ping one machine from another.")
+        static let configuration = CommandConfiguration(
+            commandName: "ping", abstract: "Ping one machine from another.",
+            discussion: """
+                    selvage lab ping acme/web/vm1 10.0.1.12
+                """)
         @OptionGroup var options: Options
         @Argument(help: "The machine that pings.") var from: String
         @Argument(help: "A machine or an address.") var to: String
@@ -189,7 +211,10 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Start: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "start", abstract: "Start the node of a host again after it ended.")
+            commandName: "start", abstract: "Start the node of a host again after it ended.",
+            discussion: """
+                    selvage lab start h2
+                """)
         @OptionGroup var options: Options
         @Argument(help: "The host.") var host: String
 
@@ -202,7 +227,11 @@ struct LabCommand: AsyncParsableCommand {
     struct Kill: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "kill", abstract: "End the node of a host at once, as a crash would.",
-            discussion: "Machines on the host keep running, but their packets go nowhere until selvage lab start.")
+            discussion: """
+                Machines on the host keep running, but their packets go nowhere until selvage lab start.
+
+                    selvage lab kill h2
+                """)
         @OptionGroup var options: Options
         @Argument(help: "The host.") var host: String
 
@@ -219,9 +248,9 @@ struct LabCommand: AsyncParsableCommand {
                 Hosts that are not named form a group of their own. --zone cuts only one tunnel zone, as if one of several switches \
                 failed. selvage lab heal ends the partition.
 
-                  selvage lab partition h1,h2 h3
-                  selvage lab partition 'h1,h2 | h3'
-                  selvage lab partition --zone second h1 h2 h3
+                    selvage lab partition h1,h2 h3
+                    selvage lab partition 'h1,h2 | h3'
+                    selvage lab partition --zone second h1 h2 h3
                 """)
         @OptionGroup var options: Options
         @Option(help: "The tunnel zone to cut. Default: all.") var zone: String?
@@ -237,7 +266,10 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Heal: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "heal", abstract: "End partitions and cuts: all hosts can reach each other again.")
+            commandName: "heal", abstract: "End partitions and cuts: all hosts can reach each other again.",
+            discussion: """
+                    selvage lab heal
+                """)
         @OptionGroup var options: Options
 
         mutating func run() throws {

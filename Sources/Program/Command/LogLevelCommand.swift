@@ -10,10 +10,13 @@ struct LogLevelCommand: ReportingCommand {
         discussion: """
             The change lasts until the node restarts. To keep it, pass --log-level to selvage node.
 
-            """ + ExitStatus.help)
-    @OptionGroup var node: NodeOptions
+                selvage log-level debug --host h2
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The new level.") var level: LogLevel?
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws {
         try await node.report(output: output) { client, host -> [String: LogLevel] in

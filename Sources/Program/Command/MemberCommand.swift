@@ -19,20 +19,20 @@ struct MemberCommand: ReportingCommand {
             CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while \
             CONFIGURED is up and HEALTH isn't down.
 
-              selvage member
-              selvage member shop/www
-              selvage member shop/www 10.0.1.12:8080 --state drain --wait
-              selvage member shop/www 10.0.1.14:8080 --add --weight 2
-              selvage member shop/www 10.0.1.12:8080 --remove
-              selvage member shop/www 'group web:8080' --add
+                selvage member
+                selvage member shop/www
+                selvage member shop/www 10.0.1.12:8080 --state drain --wait
+                selvage member shop/www 10.0.1.14:8080 --add --weight 2
+                selvage member shop/www 10.0.1.12:8080 --remove
+                selvage member shop/www 'group web:8080' --add
 
             \(ExitStatus.help)
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The pool, as tenant/pool or a unique name. Omit to show all pools.") var pool: String?
+    @Argument(help: "The pool, as tenant/pool or a unique name. Omit to show all pools.", completion: .pools) var pool:
+        String?
     @Argument(
         help:
             "The member: an address, BRIDGE/PORT, a name or alias of ports, or 'group NAME'; with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
@@ -43,6 +43,7 @@ struct MemberCommand: ReportingCommand {
     @Flag(help: "Add the member to the pool.") var add = false
     @Flag(help: "Remove the member from the pool.") var remove = false
     @Flag(help: "Show the node's local state: works without a quorum.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func validate() throws {
         if add, remove { throw ValidationError("--add and --remove exclude each other") }

@@ -6,9 +6,9 @@ import Lab
 
 /// Options that select the nodes of a diagnostic command.
 struct NodeOptions: ParsableArguments {
-    @OptionGroup(title: "Connection") var client: ClientOptions
-    @Option(help: "Host of the node to query. Default in a lab: all hosts.")
+    @Option(help: "Host of the node to query. Default in a lab: all hosts.", completion: .hosts)
     var host: String?
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     /// The selected hosts, each with the client to query: all hosts of a lab, or a single node.
     func places() async throws -> [(host: String, client: APIClient)] {

@@ -17,23 +17,24 @@ struct TraceCommand: ReportingCommand {
             The packet goes through the same simulation as real packets. Nothing is sent.
 
             Examples:
-              selvage trace vm1 sql1 tcp 5432
-              selvage trace outside 192.0.2.2 tcp 80 from 198.51.100.10
-              selvage trace acme/web/vm1 'icmp to 10.0.2.21'
-              selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
-              selvage trace acme/web/vm1 'udp to 10.0.2.21:53 ttl 1'
-              selvage trace acme/web/vm1 'arp who-has 10.0.1.1'
+                selvage trace vm1 sql1 tcp 5432
+                selvage trace outside 192.0.2.2 tcp 80 from 198.51.100.10
+                selvage trace acme/web/vm1 'icmp to 10.0.2.21'
+                selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
+                selvage trace acme/web/vm1 'udp to 10.0.2.21:53 ttl 1'
+                selvage trace acme/web/vm1 'arp who-has 10.0.1.1'
             Options behind the packet: from ADDRESS, ttl N, length BYTES, vlan ID, eth-src MAC, eth-dst MAC. Give a \
             captured packet by its bytes: frame 0e00...
             """)
 
-    @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
     @Argument(
         help:
-            "Port where the packet arrives, as tenant/device/port or a unique end of that; outside for a published port."
+            "Port where the packet arrives, as tenant/device/port or a unique end of that; outside for a published port.",
+        completion: .ports
     ) var port: String
     @Argument(help: "The packet, similar to tcpdump's output.") var packet: [String]
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws {
         let arguments = ["port": port, "packet": packet.joined(separator: " ")]
@@ -59,14 +60,17 @@ struct TraceCommand: ReportingCommand {
 /// `selvage flows`.
 struct FlowsCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "flows", abstract: "List the installed flows, with their packets and bytes.")
+        commandName: "flows", abstract: "List the installed flows, with their packets and bytes.",
+        discussion: """
+                selvage flows 10.0.1.11 --host h2
+            """)
 
-    @OptionGroup var node: NodeOptions
     @Argument(help: "Only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
     @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
     @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws { try await node.report(Reports.flows, show: show) }
 
@@ -106,13 +110,15 @@ struct RulesCommand: ReportingCommand {
         discussion: """
             Lists rules of chains, security groups and translations that matched a packet since the hosts' nodes started. Each \
             packet counts on the host where it arrives.
+
+                selvage rules acme/web
             """)
 
-    @OptionGroup var node: NodeOptions
     @Argument(help: "Only rules whose line contains this text, such as a chain, an id, or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
     @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws {
         do { try await askHosts() } catch let refusal as APIRefusal where refusal.status == 403 && node.host == nil {
@@ -153,10 +159,12 @@ struct TunnelsCommand: ReportingCommand {
         discussion: """
             Hosts send each other probes through the tunnels themselves (BFD, RFC 5880). A tunnel is down after a silence of \
             DOWN AFTER. Routes through a host that is down aren't used while there are others.
+
+                selvage tunnels --host h2
             """)
 
-    @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws {
         try await node.report(Reports.tunnels, output: output) { answers in
@@ -192,10 +200,13 @@ struct TunnelsCommand: ReportingCommand {
 /// `selvage datapath`.
 struct DatapathCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "datapath", abstract: "Show ports, counters, and reasons of dropped packets.")
+        commandName: "datapath", abstract: "Show ports, counters, and reasons of dropped packets.",
+        discussion: """
+                selvage datapath --host h2 -o wide
+            """)
 
-    @OptionGroup var node: NodeOptions
     @OptionGroup var output: OutputOptions
+    @OptionGroup var node: NodeOptions
 
     func perform() async throws { try await node.report(Reports.datapath, output: output) { $0.forEach(show) } }
 
@@ -227,11 +238,14 @@ struct DatapathCommand: ReportingCommand {
 struct TopologyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "topology", abstract: "Show the virtual devices as a tree.",
-        discussion:
-            "Shows what the queried node knows, even without a quorum. selvage get and selvage export show more.")
+        discussion: """
+            Shows what the queried node knows, even without a quorum. selvage get and selvage export show more.
 
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage topology
+            """)
+
     @OptionGroup var output: OutputOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let answer = try await client.call("GET", "/v1/export", query: [("stale", "true"), ("managed", "true")])

@@ -10,11 +10,14 @@ struct ReleaseCommand: ReportingCommand {
             An interface stays closed to its host after its port is gone, so that a machine behind it can't reach the host. \
             Release a card that the host should use again. selvage status lists the closed interfaces.
 
-            """ + ExitStatus.help)
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage release h1 eth2
+
+            \(ExitStatus.help)
+            """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The host.") var host: String
+    @Argument(help: "The host.", completion: .hosts) var host: String
     @Argument(help: "The interface there.") var interface: String
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let answer: Value = try await client.value(

@@ -9,6 +9,8 @@ struct StateCommand: AsyncParsableCommand {
         commandName: "state", abstract: "Show tracked connections, and how hosts replicate them.",
         discussion: """
             Without a subcommand it lists connections: selvage state :443 lists those with port 443.
+
+                selvage state 10.0.1.11
             """, subcommands: [List.self, End.self, Peers.self, Diff.self, Rotate.self], defaultSubcommand: List.self)
 }
 
@@ -21,13 +23,15 @@ extension StateCommand {
                 A connection is tracked if a rule of a device depends on it. ZONE is that device. Translated connections are listed \
                 with their router. Leases and multicast members are known on all hosts until they expire. PORTS are leased to the host \
                 for source translation: no other host uses them.
+
+                    selvage state list :443 --host h2
                 """)
 
-        @OptionGroup var node: NodeOptions
         @Argument(help: "Only lines that contain this text: an address, a port such as :443, or a device.")
         var matching: String?
         @OptionGroup var output: OutputOptions
         @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
+        @OptionGroup var node: NodeOptions
 
         func perform() async throws {
             try await node.report(Reports.state, ["matching": matching], output: output) { answers in
@@ -120,9 +124,11 @@ extension StateCommand {
             discussion: """
                 WAITING counts changes that aren't sent to the peer yet, UNACKED datagrams that it hasn't acknowledged, MISSING \
                 datagrams from it that haven't arrived. RESENT counts retransmitted datagrams, COMPARED comparisons of both tables.
+
+                    selvage state peers --host h2
                 """)
-        @OptionGroup var node: NodeOptions
         @OptionGroup var output: OutputOptions
+        @OptionGroup var node: NodeOptions
 
         func perform() async throws {
             try await node.report(Reports.replication, output: output) { answers in
@@ -166,11 +172,13 @@ extension StateCommand {
             discussion: """
                 Changes during the comparison show up as differences: run it again. Exit status 1 when the hosts differ. Only the \
                 first thousand connections of each host are compared line by line.
+
+                    selvage state diff h1 h2
                 """)
-        @OptionGroup var node: NodeOptions
         @OptionGroup var output: OutputOptions
-        @Argument(help: "A host.") var one: String
-        @Argument(help: "Another one.") var other: String
+        @Argument(help: "A host.", completion: .hosts) var one: String
+        @Argument(help: "Another one.", completion: .hosts) var other: String
+        @OptionGroup var node: NodeOptions
 
         func perform() async throws {
             var (differs, summary) = (false, [String]())
@@ -217,6 +225,8 @@ extension StateCommand {
             discussion: """
                 All nodes get the new secret, then encrypt with it. Two minutes later the old one is deleted. This happens \
                 automatically when a node is removed. selvage state peers shows the progress.
+
+                    selvage state rotate
                 """)
         @OptionGroup(title: "Connection") var client: ClientOptions
 

@@ -12,14 +12,17 @@ struct WatchCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "watch",
         abstract: "Print changes as they happen. -o wide adds time and caller, --json also the whole object.",
-        discussion:
-            "Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there."
+        discussion: """
+            Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there.
+
+                selvage watch --tenant acme --kind port
+            """
     )
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @Option(help: "Start after this revision. Default: the current one.") var revision: UInt64?
-    @Option(help: "Only objects of this kind.") var kind: String?
-    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @Option(help: "Only objects of this kind.", completion: .objectKinds) var kind: String?
+    @Option(help: "Only this tenant's objects.", completion: .tenants) var tenant: String?
     @OptionGroup var output: OutputOptions
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         var query: [(String, String)] = []

@@ -17,6 +17,8 @@ struct NodeCommand: AsyncParsableCommand {
         discussion: """
             Run selvage cluster init or selvage cluster join first: they create the node's files. The node starts to forward with \
             the state that it has stored, and updates it as soon as it reaches the cluster.
+
+                selvage node --datapath userspace --log-level debug
             """)
 
     @Option(help: "Directory of the node.")

@@ -13,10 +13,10 @@ struct Selvage: AsyncParsableCommand {
         abstract: "Virtual networks for clusters: bridges, routers and ports, without a database to run.",
         discussion: """
             Try it on this machine, without root:
-              selvage lab up
-              selvage lab check
-              selvage trace acme/web/vm1 'icmp to 10.0.1.12'
-              selvage lab down
+                selvage lab up
+                selvage lab check
+                selvage trace acme/web/vm1 'icmp to 10.0.1.12'
+                selvage lab down
             """,
         version: Founding.version,
         subcommands: [

@@ -10,11 +10,16 @@ import NIOPosix
 struct ConsoleCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "console", abstract: "Show the network in a browser: problems, a map, traffic and changes.",
-        discussion: "The page has your rights, and works until this command ends.")
+        discussion: """
+            The page has your rights, and works until this command ends.
 
-    @OptionGroup(title: "Connection") var client: ClientOptions
+                selvage console
+                selvage console --port 8080 --no-open
+            """)
+
     @Option(help: "The port on 127.0.0.1. Default: a free one.") var port: UInt16?
     @Flag(help: "Only print the address.") var noOpen = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     private static let connectionLimit = 512
 

@@ -12,14 +12,14 @@ struct CaptureCommand: ReportingCommand {
         discussion: """
             Any port on any host will do, also those of routers and links. ROUTER/outside stands for a router's links to all hosts.
 
-              selvage capture acme/web/vm1 | tcpdump -nlr -
-              selvage capture acme/gw/web -w link.pcapng --seconds 60
+                selvage capture acme/web/vm1 | tcpdump -nlr -
+                selvage capture acme/gw/web -w link.pcapng --seconds 60
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
-    @Argument(help: "The port.") var port: String
+    @Argument(help: "The port.", completion: .ports) var port: String
     @Option(name: .shortAndLong, help: "The file. Default: standard output.") var write = "-"
     @Option(name: .shortAndLong, help: "End after so many frames.") var count: Int?
     @Option(help: "End after this time.") var seconds: Int?
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         if write == "-", isatty(STDOUT_FILENO) == 1 {

@@ -11,20 +11,20 @@ struct ObserveCommand: ReportingCommand {
         discussion: """
             Hosts keep the last five minutes. All words of the filter must fit.
 
-              selvage observe acme/db --dropped
-              selvage observe vm1 tcp 5432 -f
-              selvage observe --top
+                selvage observe acme/db --dropped
+                selvage observe vm1 tcp 5432 -f
+                selvage observe --top
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "Tenants, devices, ports, addresses, networks, protocols, port numbers, hosts.") var filter:
         [String] = []
-    @Option(help: "Only packets with an end in this tenant.") var tenant: String?
+    @Option(help: "Only packets with an end in this tenant.", completion: .tenants) var tenant: String?
     @Flag(help: "Only dropped packets.") var dropped = false
     @Flag(name: .shortAndLong, help: "Show what comes from now on.") var follow = false
     @Flag(help: "List pairs of ports by their bytes.") var top = false
     @Flag(help: "Include health checks.") var checks = false
     @Option(help: "Only what was seen in the last so many seconds.") var seconds = 300
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     /// The time that each question of `--follow` looks back.
     private static let overlapSeconds = 3

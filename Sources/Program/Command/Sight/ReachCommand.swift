@@ -10,15 +10,15 @@ struct ReachCommand: ReportingCommand {
             An end is a port, a bridge, 'group NAME', an address, a network, or outside. Nothing is sent. \
             -o wide lists ports and address ranges in place of summaries.
 
-              selvage reach --to acme/db/sql1
-              selvage reach --from outside --tenant acme
+                selvage reach --to acme/db/sql1
+                selvage reach --from outside --tenant acme
             """)
-    @OptionGroup(title: "Connection") var client: ClientOptions
     @OptionGroup var output: OutputOptions
-    @Option(help: "The clients. Default: all.") var from: String?
-    @Option(help: "The servers. Default: all.") var to: String?
-    @Option(help: "Only connections with an end in this tenant.") var tenant: String?
+    @Option(help: "The clients. Default: all.", completion: .ports) var from: String?
+    @Option(help: "The servers. Default: all.", completion: .ports) var to: String?
+    @Option(help: "Only connections with an end in this tenant.", completion: .tenants) var tenant: String?
     @Flag(help: "Read the node's local state.") var stale = false
+    @OptionGroup(title: "Connection") var client: ClientOptions
 
     func perform() async throws {
         let answer: ReachAnswer = try await client.value(

@@ -6,13 +6,16 @@ extension StateCommand {
     struct End: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "end", abstract: "End a connection on all hosts.",
-            discussion:
-                "Each end of a TCP connection is reset when it sends next. Other packets are judged as those of a new connection."
+            discussion: """
+                Each end of a TCP connection is reset when it sends next. Other packets are judged as those of a new connection.
+
+                    selvage state end 'tcp 10.0.1.11:40312 > 10.0.2.21:5432' --tenant acme
+                """
         )
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Argument(help: "As lists show it, in quotes: 'tcp 10.0.1.11:40312 > 10.0.2.21:5432'.") var connection: String
-        @Option(help: "Its tenant, if there are several.") var tenant: String?
+        @Option(help: "Its tenant, if there are several.", completion: .tenants) var tenant: String?
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             let answer: HostsAnswer<String> = try await client.value(
