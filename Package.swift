@@ -223,7 +223,9 @@ let unitTests: [Target] = [
     tests(
         "Agent", ["Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Simulation", "Topology", "Wire"]),
     tests("Client", [nioCore, nioEmbedded, nioHTTP, nioPosix]),
-    tests("Command", ["API", "Answers", "Client", "Endpoints", "Manifest", "Simulation", "Topology", argumentParser]),
+    tests(
+        "Command",
+        ["API", "Answers", "Client", "Diagnosis", "Endpoints", "Manifest", "Simulation", "Topology", argumentParser]),
     tests("Consensus", ["ClusterSimulation"]),
     tests("Datapath", ["CLinux", "HostStack", "Linux", "Netlink", "Wire"]),
     tests("Diagnosis", ["Fields", "Topology", "Wire"]),

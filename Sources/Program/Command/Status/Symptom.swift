@@ -4,13 +4,13 @@ import Store
 
 /// One thing that a node reports as wrong.
 struct Symptom {
-    /// Symptoms with equal keys have one cause.
+    /// Symptoms with equal keys are shown as one problem.
     enum Key: Hashable {
         case alarm(kind: String, subject: String)
         /// An alarm about the path to or from a host.
         case path(kind: String, host: String)
-        case unboundPorts(host: String)
-        case portWarnings(host: String)
+        case unboundPorts
+        case portWarnings
         /// A report without any fields.
         case text(String)
     }
@@ -38,7 +38,7 @@ struct Symptom {
         }
         let warnings = Set(status.ports.compactMap { port in port.warning.map { "\(port.port): \($0)" } })
         found += status.problemsWithoutAlarm.map {
-            Symptom(key: warnings.contains($0) ? .portWarnings(host: status.host) : .text($0), hosts: hosts, cause: $0)
+            Symptom(key: warnings.contains($0) ? .portWarnings : .text($0), hosts: hosts, cause: $0)
         }
         let leaderless = Key.alarm(kind: Alarm.Kind.leader.rawValue, subject: "")
         if let seconds = status.staleSeconds, !found.contains(where: { $0.key == leaderless }) {
@@ -50,7 +50,7 @@ struct Symptom {
         return found
             + status.ports.filter { !$0.isBound }.map {
                 Symptom(
-                    key: .unboundPorts(host: status.host), hosts: hosts,
+                    key: .unboundPorts, hosts: hosts,
                     cause: "\($0.port) is not bound: \($0.problem ?? "?")",
                     remedy: "start its workload, or: selvage unbind \($0.port)")
             }
