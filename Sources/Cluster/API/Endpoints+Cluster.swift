@@ -56,7 +56,7 @@ struct ClusterEndpoints {
                 state.tokens.values.sorted { $0.id < $1.id }.map { token in
                     TokenAnswer(
                         id: token.id, token: nil, expires: rfc3339(token.expires), role: token.role?.word ?? "auto",
-                        usedBy: token.usedBy.map { state.nodes[$0]?.name ?? "node \($0)" })
+                        uses: token.uses, nodes: token.usedBy.map { state.nodes[$0]?.name ?? "node \($0)" })
                 })
         }
     }
@@ -64,7 +64,7 @@ struct ClusterEndpoints {
     private var makeToken: Endpoint {
         Endpoint(
             method: .post, path: "/v1/cluster/tokens", id: "create-token", tag: "cluster",
-            summary: "Create a token for a single node to join.", access: .operator,
+            summary: "Create a join token for one node or several.", access: .operator,
             body: .init(type: "application/json", schema: Schemas.tokenRequest),
             answers: [.init(status: 201, text: "The token.", schema: Schemas.token)], problems: [409, 503]
         ) { [node] call in try .json(try await node.makeToken(try call.decode(), by: call.caller), status: 201) }

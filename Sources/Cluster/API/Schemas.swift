@@ -89,6 +89,7 @@ extension Schemas {
         "TokenRequest",
         [
             Property("seconds", .integer(60...604_800), "Lifetime in seconds. Default: an hour."),
+            Property("uses", .integer(1...1000), "How many nodes may join. Default: 1."),
             Property(
                 "role", .string(values: ["auto", "voter", "learner"]),
                 "Role of the node. `auto`: a voter while there are fewer than five."),
@@ -100,7 +101,9 @@ extension Schemas {
             Property("token", .string(), "The text for the joining node. Shown only once."),
             Property("expires", time, required: true, "Expiry."),
             Property("role", .string(values: ["auto", "voter", "learner"]), required: true, "Role of the node."),
-            Property("usedBy", .string(), "The node that used it."),
+            Property("usedBy", .string(), "The first node that used it."),
+            Property("uses", .integer(1...1000), "How many nodes may join in total."),
+            Property("nodes", .array(.string()), "All nodes that used it."),
         ])
     static let joinRequest = Schema.named(
         "JoinRequest",

@@ -23,8 +23,11 @@ package struct TokenRequest: Codable, Sendable {
     package var seconds: Int?
     /// Role of the new node: `voter` or `learner`. By default a voter while there are few voters.
     package var role: String?
+    /// How many nodes may join; 1 by default.
+    package var uses: UInt16?
 
-    package init(seconds: Int?, role: String?) {
+    package init(seconds: Int?, role: String?, uses: UInt16? = nil) {
+        self.uses = uses
         self.seconds = seconds
         self.role = role
     }
@@ -40,15 +43,21 @@ package struct TokenAnswer: Codable, Sendable {
     package var expires: String
     /// `voter`, `learner` or `auto`.
     package var role: String
-    /// The node that joined with the token.
+    /// The first node that joined with the token.
     package var usedBy: String?
+    /// How many nodes may join in total. `nil` before version 0.5.
+    package var uses: UInt16?
+    /// All nodes that joined with the token. `nil` before version 0.5.
+    package var nodes: [String]?
 
-    package init(id: String, token: String?, expires: String, role: String, usedBy: String?) {
+    package init(id: String, token: String?, expires: String, role: String, uses: UInt16, nodes: [String]) {
         self.id = id
         self.token = token
         self.expires = expires
         self.role = role
-        self.usedBy = usedBy
+        self.uses = uses
+        self.nodes = nodes
+        usedBy = nodes.first
     }
 }
 

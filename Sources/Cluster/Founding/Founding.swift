@@ -212,31 +212,36 @@ package enum Founding {
             isUnreachable: true)
     }
 
+    /// Downloads the CA certificate that a token pins. The connection isn't verified, so it carries no secret.
+    package static func authority(pinnedBy fingerprint: [UInt8], at address: (host: String, port: Int)) async throws
+        -> Certificate
+    {
+        let unverified = try TLSContext(identity: nil, authorities: [], verification: .none)
+        let offered: AuthoritiesAnswer = try await APIClient(
+            .tls(host: address.host, port: address.port, unverified, name: nil),
+            maxBodyBytes: ClientLimits.unverifiedBodyBytes
+        ).value("GET", "/v1/cluster/authorities")
+        let certificates = offered.authorities.compactMap { try? Certificate(pem: $0.certificate) }
+        guard let authority = certificates.first(where: { $0.fingerprint == fingerprint }) else {
+            throw NodeError(
+                "the token is for another cluster than the one at \(address.host):\(address.port)",
+                "check the address, or create a new token")
+        }
+        return authority
+    }
+
     private static func join(
         _ token: Token, _ node: Node, _ directory: NodeDirectory, _ address: (host: String, port: Int)
     ) async throws -> (cluster: String, role: String) {
-        // First get the authorities, without verification. Only the one with the token's fingerprint is trusted.
-        let stranger = try TLSContext(identity: nil, authorities: [], verification: .none)
-        let told: AuthoritiesAnswer = try await APIClient(
-            .tls(host: address.host, port: address.port, stranger, name: nil),
-            maxBodyBytes: ClientLimits.unverifiedBodyBytes
-        ).value("GET", "/v1/cluster/authorities")
-        guard
-            let authority = told.authorities.compactMap({ try? Certificate(pem: $0.certificate) })
-                .first(where: { $0.fingerprint == token.fingerprint })
-        else {
-            throw NodeError(
-                "the token is for another cluster than the one at \(address.host):\(address.port)",
-                "check the address, or make a new token: selvage cluster token")
-        }
-        // Then send the secret, but only to a node with a certificate of that authority. The token tells the time for
+        let authority = try await authority(pinnedBy: token.fingerprint, at: address)
+        // Send the secret only to a node with a certificate of that authority. The token tells the time for
         // that check, because a new host's clock is often wrong.
         let now = token.made ?? wallSeconds()
         let context = try TLSContext(
             identity: nil, authorities: [authority], verification: .required, expiry: .checked(by: { now }))
         let client = APIClient(.tls(host: address.host, port: address.port, context, name: nil))
-        let key = try PrivateKey()
-        let id = try persistentID(directory)
+        let key = try persistentKey(directory)
+        let id = nodeID(publicKey: try key.publicKeyPEM())
         let request = JoinRequest(
             token: token.id, secret: hexadecimal(token.secret), node: id.description, name: node.name,
             peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
@@ -257,15 +262,19 @@ package enum Founding {
         return (answer.cluster, answer.role)
     }
 
-    /// ID of the new node. It is stored until the node has joined, so that a repeated join uses the same one.
-    private static func persistentID(_ directory: NodeDirectory) throws -> NodeID {
+    /// The ID of a joining node: the first 64 bits of the SHA-256 of its public key in PEM form.
+    package static func nodeID(publicKey pem: String) -> NodeID {
+        NodeID(Cryptography.sha256(Array(pem.utf8)).prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) })
+    }
+
+    /// The new node's key. It is stored before the request, so that a repeated join has the same node ID.
+    private static func persistentKey(_ directory: NodeDirectory) throws -> PrivateKey {
         let file = directory.path + "/joining"
-        if let bytes = try Files.read(file), let id = UInt64(String(decoding: bytes, as: UTF8.self), radix: 16), id != 0
-        {
-            return NodeID(id)
+        if let bytes = try Files.read(file), let key = try? PrivateKey(pem: String(decoding: bytes, as: UTF8.self)) {
+            return key
         }
-        let id = NodeID(Cryptography.randomID())
-        try Files.replace(file, Array(id.description.utf8))
-        return id
+        let key = try PrivateKey()
+        try Files.replace(file, Array(try key.pem().utf8))
+        return key
     }
 }

@@ -44,6 +44,10 @@ package final class Certificate: @unchecked Sendable {  // immutable, and OpenSS
     /// SHA-256 of the DER encoding.
     package var fingerprint: [UInt8] { Cryptography.sha256(der) }
 
+    package func publicKeyPEM() throws(TLSError) -> String {
+        try PEM.write { PEM_write_bio_PUBKEY($0, X509_get0_pubkey(handle)) }
+    }
+
     package var commonName: String {
         guard let name = X509_get_subject_name(handle) else { return "" }
         let at = X509_NAME_get_index_by_NID(name, NID_commonName, -1)

@@ -21,6 +21,8 @@ package final class PrivateKey: @unchecked Sendable {  // immutable, and OpenSSL
 
     deinit { EVP_PKEY_free(handle) }
 
+    package func publicKeyPEM() throws(TLSError) -> String { try PEM.write { PEM_write_bio_PUBKEY($0, handle) } }
+
     /// PEM text (PKCS #8), unencrypted.
     package func pem() throws(TLSError) -> String {
         try PEM.write { PEM_write_bio_PKCS8PrivateKey($0, handle, nil, nil, 0, nil, nil) }

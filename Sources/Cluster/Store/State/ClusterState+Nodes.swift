@@ -174,14 +174,21 @@ extension ClusterState {
         }
         guard var token = tokens[tokenID], token.secretHash == hash else { return refuse("is none of this cluster") }
         guard token.expires >= time else { return refuse("ended \(time - token.expires) s ago") }
-        if let user = token.usedBy {
-            // A node that missed the answer repeats its request unchanged. A node that has started (epoch above 0) received it.
-            if user == node.id, let known = nodes[user], known.name == node.name, known.epoch == 0,
-                known.peerAddress == node.peerAddress, known.apiAddress == node.apiAddress
-            {
-                return nil
-            }
-            return refuse("was used already, by node \(user)")
+        // A node that missed the answer repeats its request unchanged. A node that has started (epoch above 0) received it.
+        if token.usedBy.contains(node.id), let known = nodes[node.id], known.name == node.name, known.epoch == 0,
+            known.peerAddress == node.peerAddress, known.apiAddress == node.apiAddress
+        {
+            return nil
+        }
+        if token.isExhausted {
+            return refuse(
+                "was used already, by " + (token.isReusable ? "\(token.uses) nodes" : "node \(token.usedBy[0])"))
+        }
+        // A member that has started is never replaced. Logs of older formats lack this check, and must replay unchanged.
+        if format >= Transaction.reusableTokenFormat, let known = nodes[node.id], known.epoch > 0 {
+            return .failed(
+                .refused,
+                [Problem(node.name, "has the ID of node \(known.name)", remedy: "wipe its directory and join again")])
         }
         if removed[node.id] != nil { return wasRemoved(node) }
         if let problem = nameProblem(node) { return problem }
@@ -199,7 +206,7 @@ extension ClusterState {
         let voters = nodes.values.count { $0.role == .voter }
         node.role = token.role ?? (voters < ClusterState.automaticVoters ? .voter : .learner)
         node.joined = time
-        token.usedBy = node.id
+        token.usedBy.append(node.id)
         touch(.token(tokenID), &change)
         touch(.node(node.id), &change)
         tokens[tokenID] = token
@@ -233,6 +240,11 @@ extension ClusterState {
         touch(.removed(id), &change)
         nodes[id] = nil
         removed[id] = RemovedNode(id: id, name: node.name, at: time)
+        // The removed host knows its token, and could join again under a new ID.
+        for token in tokens.values where token.usedBy.contains(id) && !token.isExhausted {
+            touch(.token(token.id), &change)
+            tokens[token.id] = nil
+        }
         for (pool, list) in leases where list.contains(where: { $0.owner == id }) {
             touch(.lease(pool), &change)
             let left = list.filter { $0.owner != id }

@@ -260,7 +260,8 @@ extension ClusterState {
             removed[node.id] = node
             key = .removed(node.id)
         case 6:
-            let token = try reader.token()
+            var token = try reader.token()
+            if !reader.isAtEnd { try reader.uses(of: &token) }
             tokens[token.id] = token
             key = .token(token.id)
         case 7:

@@ -30,7 +30,10 @@ extension ByteWriter {
         data(token.secretHash)
         number(UInt64(bitPattern: token.expires))
         number(token.role?.rawValue ?? 0)
-        number(token.usedBy?.value ?? 0)
+        number(token.usedBy.first?.value ?? 0)
+        guard token.isReusable else { return }
+        number(token.uses)
+        list(Array(token.usedBy.dropFirst())) { $0.number($1.value) }
     }
 
     mutating func stateKey(_ key: StateKeyRecord) {
@@ -105,8 +108,17 @@ extension ByteReader {
             token.role = role
         }
         let user: UInt64 = try number()
-        if user != 0 { token.usedBy = NodeID(user) }
+        if user != 0 { token.usedBy = [NodeID(user)] }
         return token
+    }
+
+    /// Reads the fields that only a reusable token has. They follow the others.
+    mutating func uses(of token: inout JoinToken) throws(MalformedBytes) {
+        token.uses = try number()
+        token.usedBy += try list { reader throws(MalformedBytes) in NodeID(try reader.number()) }
+        guard token.isReusable, !token.usedBy.contains(NodeID(0)) else {
+            throw MalformedBytes("an invalid reusable token")
+        }
     }
 
     mutating func stateKey() throws(MalformedBytes) -> StateKeyRecord {

@@ -91,7 +91,7 @@ package struct RemovedNode: Sendable, Equatable {
     package var at: Int64
 }
 
-/// Permission for a single node to join.
+/// Permission for a limited number of nodes to join.
 package struct JoinToken: Sendable, Equatable {
     /// Public name of the token, not secret.
     package var id: String
@@ -101,10 +101,19 @@ package struct JoinToken: Sendable, Equatable {
     package var expires: Int64
     /// Role of the new node. `nil`: voter while there are few voters (``ClusterState/automaticVoters``), otherwise learner.
     package var role: NodeRecord.Role?
-    package var usedBy: NodeID?
+    /// How many nodes may join. More than one needs ``Transaction/reusableTokenFormat``.
+    package var uses: UInt16
+    /// The nodes that have joined, in order.
+    package var usedBy: [NodeID] = []
+
+    package static let maxUses: UInt16 = 1000
+
+    package var isReusable: Bool { uses > 1 }
+    package var isExhausted: Bool { usedBy.count >= uses }
 
     /// Creates an unused token.
-    package init(id: String, secretHash: [UInt8], expires: Int64, role: NodeRecord.Role?) {
+    package init(id: String, secretHash: [UInt8], expires: Int64, role: NodeRecord.Role?, uses: UInt16 = 1) {
+        self.uses = uses
         self.id = id
         self.secretHash = secretHash
         self.expires = expires

@@ -10,11 +10,13 @@ package struct Transaction: Sendable, Equatable {
     /// that doesn't support it would have to stop.
     ///
     /// The declarations of kinds and fields raise it by their `since`.
-    package static let format = ObjectKind.all.reduce(tenantPinFormat) { max($0, $1.newestFormat) }
+    package static let format = ObjectKind.all.reduce(reusableTokenFormat) { max($0, $1.newestFormat) }
     /// The first format whose commands name their caller.
     package static let callerFormat: UInt8 = 5
     /// The first format with ``Precondition/tenant(_:fingerprint:)``.
     package static let tenantPinFormat: UInt8 = 10
+    /// The first format with join tokens for several nodes.
+    package static let reusableTokenFormat: UInt8 = 12
     /// The format of version 0.3.0.
     static let formatOfVersion3: UInt8 = 4
     /// The format of version 0.4.0.
@@ -256,6 +258,7 @@ extension Transaction.Operation {
         case .putStateKey, .deleteStateKey: Transaction.stateKeysFormat
         case .addClient, .revokeClient, .putKnownSecrets: Transaction.callerFormat
         case .beginTrial, .endTrial, .useKey, .undoes: ChangeLog.format
+        case .putToken(let token) where token.isReusable: Transaction.reusableTokenFormat
         default: 1
         }
     }
@@ -309,7 +312,7 @@ extension Transaction.Operation {
             out.number(UInt8(6))
             out.number(id.value)
         case .putToken(let token):
-            out.number(UInt8(7))
+            out.number(UInt8(token.isReusable ? 27 : 7))
             out.token(token)
         case .deleteToken(let id):
             out.number(UInt8(8))
@@ -428,6 +431,10 @@ extension Transaction.Operation {
         case 24: self = .endTrial(try reader.longCount())
         case 25: self = .useKey(try reader.text())
         case 26: self = .undoes(try reader.longCount())
+        case 27:
+            var token = try reader.token()
+            try reader.uses(of: &token)
+            self = .putToken(token)
         case let code: throw MalformedBytes("an operation of kind \(code), which a later version wrote")
         }
     }

@@ -30,9 +30,9 @@ extension NodeResponder {
         let secret = Founding.Token.makeSecret(now: now)
         let token = JoinToken(
             id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
-            expires: now + Int64(request.seconds ?? 3600), role: role)
+            expires: now + Int64(request.seconds ?? 3600), role: role, uses: request.uses ?? 1)
         try await submit([.putToken(token)], by: caller)
-        caller.audit("token \(token.id) was created")
+        caller.audit("token \(token.id) was created" + (token.isReusable ? " for \(token.uses) nodes" : ""))
         // The token names up to three voters, which can sign: one may be down when the token is used.
         let others = state.nodes.values.filter { $0.role == .voter && $0.id != replica.id }.map(\.apiAddress).sorted()
         // Name this node only if it can sign.
@@ -43,7 +43,8 @@ extension NodeResponder {
             fingerprint: bytes(hexadecimal: active.fingerprint) ?? []
         ).text
         return TokenAnswer(
-            id: token.id, token: text, expires: rfc3339(token.expires), role: role?.word ?? "auto", usedBy: nil)
+            id: token.id, token: text, expires: rfc3339(token.expires), role: role?.word ?? "auto", uses: token.uses,
+            nodes: [])
     }
 
     /// Adds a node to the cluster, and signs its certificate.
@@ -82,8 +83,9 @@ extension NodeResponder {
             throw refuse(
                 "was made by another clock: it ends at \(rfc3339(token.expires)), and \(name) has \(rfc3339(now))")
         }
-        if let user = token.usedBy, user != NodeID(id) {
-            throw refuse("was used already, by node \(replica.state.nodes[user]?.name ?? user.description)")
+        if token.isExhausted, !token.usedBy.contains(NodeID(id)) {
+            let first = replica.state.nodes[token.usedBy[0]]?.name ?? token.usedBy[0].description
+            throw refuse("was used already, by " + (token.isReusable ? "\(token.uses) nodes" : "node \(first)"))
         }
         let before = replica.state.topology
         var after = before
@@ -102,6 +104,12 @@ extension NodeResponder {
             certificate = try certificates.sign(
                 CertificateRequest(pem: request.certificateRequest), for: record, replica.state, now: now)
         } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
+        // A join may be repeated. Without this proof, any holder of the token could repeat the join of another host.
+        if token.isReusable, Founding.nodeID(publicKey: try certificate.publicKeyPEM()) != record.id {
+            throw APIError.invalid(
+                request.name, "a reusable token needs a node ID that is derived from the node's key",
+                "join with the selvage command of version 0.5 or later")
+        }
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",
             notAfter: certificate.notAfter)
