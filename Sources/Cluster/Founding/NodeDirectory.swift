@@ -53,6 +53,7 @@ package struct NodeDirectory: Sendable {
     package var journalFile: String { path + "/flowstate.db" }
     package var logFile: String { path + "/log.db" }
     package var stateFile: String { path + "/state.db" }
+    package var snapshots: String { path + "/snapshots" }
     package var standInSocket: String { path + "/stand-in.sock" }
     package var interfacesFile: String { path + "/interfaces" }
     package var translatedSourcesFile: String { path + "/translated-sources.json" }

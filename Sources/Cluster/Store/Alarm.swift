@@ -18,6 +18,7 @@ package struct Alarm: Hashable, Sendable {
         case disk
         case unwritable
         case slowDisk = "slow-disk"
+        case snapshot
         // Certificates and secrets.
         case clock
         case certificates
@@ -62,7 +63,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata:
+                .metadata, .snapshot:
                 false
             default: true
             }

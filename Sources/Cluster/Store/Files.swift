@@ -3,7 +3,7 @@ import Glibc
 import Linux
 import Synchronization
 
-/// Access to small files. ``replace(_:_:mode:)`` is atomic.
+/// Access to small files. ``replace(_:_:mode:temporary:)`` is atomic.
 package enum Files {
     /// Reads a file; `nil` if it doesn't exist.
     package static func read(_ path: String) throws(SystemError) -> [UInt8]? {
@@ -30,11 +30,20 @@ package enum Files {
         return stat(path, &status) == 0 ? UInt64(status.st_size) : 0
     }
 
+    /// The space that unprivileged users can still use on the file system of a path.
+    package static func freeBytes(at path: String) throws(SystemError) -> UInt64 {
+        var status = statvfs()
+        guard statvfs(path, &status) == 0 else { throw SystemError(errno, "find the free space of \(path)") }
+        return UInt64(status.f_bavail) * UInt64(status.f_frsize)
+    }
+
     /// Replaces a file atomically and durably. Readers see the old or the new content, and one of them survives a power cut.
     ///
     /// - Parameter mode: permissions; by default only the owner has access.
-    package static func replace(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600) throws(SystemError) {
-        let temporary = path + ".new"
+    package static func replace(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600, temporary: String? = nil)
+        throws(SystemError)
+    {
+        let temporary = temporary ?? path + ".new"
         let file = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
         if file < 0 { throw SystemError(errno, "write \(temporary)") }
         do throws(SystemError) {

@@ -132,6 +132,7 @@ package final class Node: Sendable {
             RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),
             RollbackController(
                 alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
+            try SnapshotController(replica: replica, configuration: configuration),
             StalePortController(name: name, replica: replica, hostThread: hostThread),
             TunnelAlarmController(
                 replica: replica, agent: agent, flowState: flowState, keys: keys, peerAddress: identity.peerAddress),

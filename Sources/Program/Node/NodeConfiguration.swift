@@ -32,6 +32,9 @@ package struct NodeConfiguration: Sendable {
     package var certificateLifetime = Founding.certificateLifetime
     /// Age at which the keys of tunnels change, nanoseconds.
     package var tunnelKeyLifetime = KeyExchange.standardLifetime
+    /// Daily snapshots that a voter keeps; 0 turns them off.
+    package var keptSnapshots = 7
+    package var snapshotPeriod = Duration.seconds(3600)
     /// The refusal that made the node start again, if it did.
     package var outdatedStart: OutdatedStart?
 

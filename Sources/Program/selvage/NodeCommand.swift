@@ -46,11 +46,15 @@ struct NodeCommand: AsyncParsableCommand {
     var logLevel = LogLevel.info
     @Option(help: "Format of the log on standard output.")
     var logFormat = LogFormat.text
+    @Option(help: "Daily snapshots that a voter keeps in its directory; 0 turns them off.")
+    var keepSnapshots = 7
+    @Option(help: .hidden) var snapshotSeconds: UInt16?
     @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
     @Option(help: .hidden) var tunnelKeyMilliseconds: UInt32?
 
     mutating func validate() throws {
         if !(1...64).contains(threads) { throw ValidationError("--threads: use 1 to 64") }
+        if !(0...365).contains(keepSnapshots) { throw ValidationError("--keep-snapshots: use 0 to 365") }
     }
 
     func run() async throws {
@@ -75,6 +79,8 @@ struct NodeCommand: AsyncParsableCommand {
         configuration.threads = threads
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds
+        configuration.keptSnapshots = keepSnapshots
+        if let snapshotSeconds { configuration.snapshotPeriod = .seconds(max(1, snapshotSeconds)) }
         if let tunnelKeyMilliseconds {
             configuration.tunnelKeyLifetime = UInt64(max(20, tunnelKeyMilliseconds)) * 1_000_000
         }

@@ -64,9 +64,7 @@ struct MemberService: NodeService {
 
     private func watchDisk(_: inout Pass) throws {
         let path = directory.path
-        var status = statvfs()
-        guard statvfs(path, &status) == 0 else { throw SystemError(errno, "find the free space of \(path)") }
-        let free = UInt64(status.f_bavail) * UInt64(status.f_frsize)
+        let free = try Files.freeBytes(at: path)
         let alarm = Alarm(
             .disk,
             "the disk of \(identity.name) is \(free == 0 ? "full" : "almost full"): \(free >> 20) MB are left in \(path)",
