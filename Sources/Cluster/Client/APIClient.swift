@@ -15,6 +15,15 @@ package struct APIClient: Sendable {
         case plain(host: String, port: Int)
         /// `name` is the name that the node's certificate must hold; `nil` if it isn't checked.
         case tls(host: String, port: Int, TLSContext, name: String?)
+
+        /// The value of the `Host` header field.
+        var host: String {
+            switch self {
+            case .socket: "localhost"
+            case .tls(let host, let port, _, _), .plain(let host, let port):
+                host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+            }
+        }
     }
 
     /// A complete response.
@@ -31,20 +40,22 @@ package struct APIClient: Sendable {
         }
     }
 
-    private let target: Target
+    private let selector: NodeSelector
     private let key: String?
     private let timeout: TimeAmount
     /// The limit for bodies that are read into memory. Streamed bodies may have any length.
     package var maxBodyBytes: Int
 
     /// - Parameters:
+    ///   - fallbacks: other nodes of the cluster, for when `target` is down or has no leader.
     ///   - key: sent as `Authorization: Bearer`.
     ///   - timeoutSeconds: fails if nothing is received for this long. Time that a slow consumer takes doesn't count.
     package init(
-        _ target: Target, key: String? = nil, timeoutSeconds: Int64 = 30, maxBodyBytes: Int = ClientLimits.bodyBytes
+        _ target: Target, fallbacks: [Target] = [], key: String? = nil, timeoutSeconds: Int64 = 30,
+        maxBodyBytes: Int = ClientLimits.bodyBytes
     ) {
         self.maxBodyBytes = maxBodyBytes
-        self.target = target
+        selector = NodeSelector([target] + fallbacks)
         self.key = key
         timeout = .seconds(timeoutSeconds)
     }
@@ -63,12 +74,13 @@ package struct APIClient: Sendable {
         _ method: String, _ path: String, query: [(String, String)] = [], headers: [(String, String)] = [],
         body: [UInt8] = [], type: String = "application/json"
     ) async throws -> StreamingResponse {
+        let target = try await selector.target()
         var uri = path
         for (index, (name, value)) in query.enumerated() {
             uri += (index == 0 ? "?" : "&") + percentEncoded(name) + "=" + percentEncoded(value)
         }
         var head = HTTPRequestHead(version: .http1_1, method: .init(rawValue: method), uri: uri)
-        head.headers.add(name: "Host", value: host)
+        head.headers.add(name: "Host", value: target.host)
         head.headers.add(name: "Connection", value: "close")
         if let key { head.headers.add(name: "Authorization", value: "Bearer \(key)") }
         for (name, value) in headers { head.headers.add(name: name, value: value) }
@@ -81,7 +93,10 @@ package struct APIClient: Sendable {
         let request = head
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let start = loop.makePromise(of: ResponseHandler.Start.self)
-        connect(on: loop, start).whenComplete { result in
+        start.futureResult.whenComplete { [selector] result in
+            if ((try? result.get().head.status) ?? .serviceUnavailable) == .serviceUnavailable { selector.reset() }
+        }
+        connect(to: target, on: loop, start).whenComplete { result in
             switch result {
             case .failure(let error): start.fail(ClientError(describing: error, target))
             case .success(let channel):
@@ -100,19 +115,12 @@ package struct APIClient: Sendable {
         }
     }
 
-    private var host: String {
-        switch target {
-        case .socket: "localhost"
-        case .tls(let host, let port, _, _), .plain(let host, let port):
-            host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
-        }
-    }
-
-    private func connect(on loop: any EventLoop, _ start: EventLoopPromise<ResponseHandler.Start>) -> EventLoopFuture<
-        any Channel
-    > {
+    private func connect(to target: Target, on loop: any EventLoop, _ start: EventLoopPromise<ResponseHandler.Start>)
+        -> EventLoopFuture<
+            any Channel
+        >
+    {
         let timeout = timeout
-        let target = target
         let bootstrap = ClientBootstrap(group: loop).connectTimeout(.seconds(5))
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
