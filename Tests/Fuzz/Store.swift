@@ -33,6 +33,7 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = try? Certificate(pem: text)
         _ = try? PrivateKey(pem: text)
         _ = Founding.Token(text)
+        if let token = RemoteToken(text) { precondition(RemoteToken(token.text) == token) }
         _ = splitAddress(text)
         _ = OutdatedStart(refusal: text)
         _ = try? MemberCheck.decode(bytes)

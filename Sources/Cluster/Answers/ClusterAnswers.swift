@@ -270,6 +270,8 @@ package struct KeyAnswer: Codable, Sendable {
     package var key: String?
     /// Whether a key of this name existed, whose secret is invalid now. Only in that response too.
     package var replaced: Bool?
+    /// The token for `selvage remote add`. The command adds it to its output; nodes never send it.
+    package var token: String?
 
     package init(
         name: String, role: String, created: String, createdBy: String? = nil, lastUsed: String? = nil,

@@ -127,13 +127,13 @@ extension Founding {
 
     /// Makes a new cluster of one node from a snapshot.
     package static func restore(
-        _ file: String, _ node: Node, cluster name: String?, in directory: NodeDirectory,
+        _ snapshot: [UInt8], _ node: Node, cluster name: String?, in directory: NodeDirectory,
         lifetime: Int64 = certificateLifetime
     ) throws -> Recovered {
         guard !directory.isInUse else {
             throw NodeError("\(directory.path): it already belongs to a node", "name another directory with --data")
         }
-        let (state, summary) = try SnapshotFile.read(file)
+        let (state, summary) = try SnapshotFile.decode(snapshot)
         if let address = node.tunnelAddress.flatMap({ IPAddress($0) }),
             let other = state.topology.hosts.values.first(where: { $0.tunnelAddresses.values.contains(address) }),
             other.name != node.name

@@ -5,11 +5,7 @@ import Fields
 import Foundation
 import Founding
 import Lab
-import Linux
-import Manifest
-import Store
 import TLS
-import Wire
 
 /// Options that select the nodes to query, and the credentials for them.
 package struct ClientOptions: ParsableArguments {
@@ -19,9 +15,11 @@ package struct ClientOptions: ParsableArguments {
     var socket: String?
     @Option(name: .customLong("lab"), help: "Name of the lab, if several are running.")
     var labName: String?
+    @Option(help: "Query a named remote (selvage remote add).")
+    var remote: String?
     @Option(
         help:
-            "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421. Default: see selvage use."
+            "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421. Separate several with commas. Default: see selvage use."
     )
     var server: String?
     @Option(help: "With --server: file with the cluster's authorities (authorities.pem).")
@@ -30,23 +28,33 @@ package struct ClientOptions: ParsableArguments {
     var cert: String?
     @Option(help: "With --server: file with the key of --cert.")
     var key: String?
-    @Option(help: "With --server: file with an access key (selvage cluster keys create).")
+    @Option(help: "With --server: an access key (selvage cluster keys create), or a file with it.")
     var accessKey: String?
     @Option(help: "Seconds to wait for an answer.")
     var timeout: Int64 = 30
 
     package init() {}
 
+    /// The settings of the options alone.
+    var explicit: ServerChoice { ServerChoice(server: server, ca: ca, cert: cert, key: key, accessKey: accessKey) }
+
     /// The server of the options, the variables or `selvage use`. It has none for a socket or lab.
     func choice() throws -> ServerChoice {
-        let own = ServerChoice(server: server, ca: ca, cert: cert, key: key, accessKey: accessKey)
-        return try server == nil && (socket != nil || labName != nil)
-            ? own : own.completed(by: .ofVariables).completed(by: .saved())
+        let isLocal = socket != nil || labName != nil
+        if let remote {
+            if isLocal { throw Complaint("--remote can't be combined with --socket or --lab", ExitStatus.usage) }
+            return explicit.completed(by: try ClientSettings().remote(remote))
+        }
+        if isLocal, server == nil { return explicit }
+        let saved =
+            try ServerChoice.variable("SELVAGE_REMOTE").map { try ClientSettings().remote($0) }
+            ?? (try? ClientSettings())?.defaultChoice()
+        return explicit.completed(by: .ofVariables).completed(by: saved ?? ServerChoice())
     }
 
     /// Clients for the selected nodes. Any of them can answer.
     func clients() throws -> [APIClient] {
-        if case let choice = try choice(), let server = choice.server { return [try remote(server, choice)] }
+        if case let choice = try choice(), choice.server != nil { return [try choice.client(timeoutSeconds: timeout)] }
         let sockets =
             try lab().map { lab in try lab.hosts().map(lab.directory.nodeSocket) } ?? [socket ?? Self.standardSocket]
         return sockets.map { APIClient(.socket($0), timeoutSeconds: timeout) }
@@ -61,7 +69,7 @@ package struct ClientOptions: ParsableArguments {
         return try labName == nil && (Self.hasNode || Lab.runningNames().isEmpty) ? nil : Lab.running(labName)
     }
 
-    /// Queries the nodes in turn until one answers. Only connection failures lead to the next node.
+    /// Queries a lab's nodes in turn until one answers. A remote has a single client, which selects its node itself.
     func ask<Value>(_ body: (APIClient) async throws -> Value) async throws -> Value {
         var failure: any Error = Complaint("there is no node to query")
         for client in try clients() {
@@ -93,46 +101,6 @@ package struct ClientOptions: ParsableArguments {
     ) async throws -> Value {
         try await ask { try await $0.value(method, path, query: query, body: body) }
     }
-
-    private func remote(_ server: String, _ choice: ServerChoice) throws -> APIClient {
-        let (ca, cert, key, accessKey) = (choice.ca, choice.cert, choice.key, choice.accessKey)
-        let isBareIPv6 = IPAddress(server)?.family == .ipv6
-        guard let address = splitAddress(server) ?? splitAddress(isBareIPv6 ? "[\(server)]:7421" : "\(server):7421")
-        else {
-            throw Complaint("--server \(server): write ADDRESS or ADDRESS:PORT", ExitStatus.usage)
-        }
-        guard let ca else {
-            throw Complaint("--server needs --ca: a file with the cluster's authorities", ExitStatus.usage)
-        }
-        if key != nil, cert == nil, accessKey == nil {
-            throw Complaint("--key belongs to --cert; a key of selvage cluster keys goes with --access-key")
-        }
-        let authorities = Certificate.all(pem: try text(ca))
-        guard !authorities.isEmpty else { throw Complaint("--ca \(ca): has no certificate") }
-        var identity: (certificate: Certificate, key: PrivateKey)?
-        if let cert {
-            let pem = try text(cert)
-            guard let certificate = try? Certificate(pem: pem) else {
-                throw Complaint("--cert \(cert): has no certificate")
-            }
-            let keyPEM = try key.map(text) ?? pem
-            guard let secret = try? PrivateKey(pem: keyPEM) else {
-                throw Complaint(
-                    key.map { "--key \($0): has no private key, or one with a passphrase" } ?? "--cert needs --key")
-            }
-            identity = (certificate, secret)
-        }
-        let bearer = try accessKey.map { try text($0).trimmingCharacters(in: .whitespacesAndNewlines) }
-        return APIClient(
-            .tls(
-                host: address.host, port: address.port,
-                try TLSContext(
-                    identity: identity, authorities: authorities, verification: .required,
-                    expiry: .checked(by: wallSeconds)),
-                name: address.host), key: bearer, timeoutSeconds: timeout)
-    }
-
-    private func text(_ file: String) throws -> String { try ManifestFile.text(at: file) }
 }
 
 /// A query of the parameters that have a value.

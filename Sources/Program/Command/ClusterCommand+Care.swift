@@ -20,10 +20,14 @@ extension ClusterCommand {
             static let configuration = CommandConfiguration(commandName: "save", abstract: "Save a snapshot to a file.")
             @OptionGroup var output: OutputOptions
             @OptionGroup(title: "Connection") var client: ClientOptions
-            @Argument(help: "The file.") var file: String
+            @Argument(help: "The file; - is standard output.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
 
             func perform() async throws {
+                let isPiped = FileArgument.isStandardOutput(file)
+                if isPiped, isatty(STDOUT_FILENO) == 1 {
+                    throw Complaint("a snapshot is binary: redirect standard output, or name a file", ExitStatus.usage)
+                }
                 let answer = try await client.ask { node in
                     var node = node
                     node.maxBodyBytes = StoreLimits.snapshotBytes
@@ -31,7 +35,8 @@ extension ClusterCommand {
                 }
                 // Check that the snapshot is complete before it replaces the file. It may be newer than this command.
                 let outline = try SnapshotFile.check(answer.body)
-                try Files.replace(file, answer.body)
+                try FileArgument.write(answer.body, to: file)
+                if isPiped { return }
                 try output.show(outline) {
                     let facts = [
                         outline.revision.map { "revision \($0)" }, outline.rows.map { "\($0) rows" },
@@ -46,10 +51,10 @@ extension ClusterCommand {
             static let configuration = CommandConfiguration(
                 commandName: "inspect", abstract: "Show what a snapshot contains, and check that it is complete.")
             @OptionGroup var output: OutputOptions
-            @Argument(help: "The file.") var file: String
+            @Argument(help: "The file; - is standard input.") var file: String
 
             func perform() async throws {
-                let (state, summary) = try SnapshotFile.read(file)
+                let (state, summary) = try SnapshotFile.decode(try FileArgument.read(file))
                 let rows = [
                     "cluster": "\(state.cluster?.name ?? "") (\(summary.cluster))",
                     "revision": "\(summary.revision)",
@@ -73,14 +78,15 @@ extension ClusterCommand {
                     the virtual network and the API keys. Let the other nodes join again.
                     """)
             @OptionGroup var output: OutputOptions
-            @Argument(help: "The file.") var file: String
-            @OptionGroup var node: NodeOptions
+            @Argument(help: "The file; - is standard input.") var file: String
+            @OptionGroup var node: NewNodeOptions
             @Option(help: "Name of the cluster. Default: its old name.") var cluster: String?
 
             func perform() async throws {
-                try node.checkAddresses(mayComeLater: true)
+                let new = try node.resolve()
+                try node.checkAddresses(of: new, mayComeLater: true)
                 let done = try Founding.restore(
-                    file, node.node, cluster: cluster, in: NodeDirectory(node.data))
+                    try FileArgument.read(file), new, cluster: cluster, in: NodeDirectory(node.data))
                 try output.show(["cluster": done.cluster, "node": node.name]) {
                     print(
                         lines: """

@@ -4,6 +4,7 @@ import ArgumentParser
 import Client
 import Fields
 import Foundation
+import Founding
 import Store
 import TLS
 
@@ -33,7 +34,7 @@ extension ClusterCommand {
         var revoke: String?
         @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
         @Option(help: "Days until the client's certificate expires.") var days = 365
-        @Option(help: "Directory for the files.") var out = "."
+        @Option(help: "Directory for the files; - prints key, certificate and CA as one PEM bundle.") var out = "."
 
         func perform() async throws {
             if let revoke {
@@ -101,7 +102,7 @@ extension ClusterCommand {
 
         private func revocation(of text: String) async throws -> RevocationRequest {
             // Send the certificate alone: the file may have its key too.
-            if let bytes = try? Files.read(text) {
+            if let bytes = try? FileArgument.read(text) {
                 guard let certificate = try? Certificate(pem: String(decoding: bytes, as: UTF8.self)) else {
                     throw Complaint("\(text): the file has no certificate\n    use the client's NAME.crt")
                 }
@@ -159,6 +160,10 @@ extension ClusterCommand {
                 name: name, role: role, days: days,
                 certificateRequest: try CertificateRequest(key: secret, commonName: name).pem)
             let answer: ClientCertificateAnswer = try await client.value("POST", "/v1/cluster/clients", body: request)
+            if out == "-" {
+                return try FileArgument.write(
+                    Array((try secret.pem() + answer.certificate + answer.authorities).utf8), to: out)
+            }
             try Files.replace("\(out)/\(name).key", Array(try secret.pem().utf8))
             try Files.replace("\(out)/\(name).crt", Array(answer.certificate.utf8), mode: 0o644)
             try Files.replace("\(out)/authorities.pem", Array(answer.authorities.utf8), mode: 0o644)
@@ -203,6 +208,11 @@ extension ClusterCommand {
             var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
             @Flag(help: "Replace the secret of an existing key without a question or a warning.") var renew = false
+            @Flag(
+                help:
+                    "Print a token for selvage remote add. It contains the key, the CA's fingerprint and the voters' addresses."
+            )
+            var token = false
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
@@ -211,8 +221,10 @@ extension ClusterCommand {
                 let namesRole = CommandLine.arguments.contains { $0.hasPrefix("--role") }
                 let role = namesRole ? role : keys.first { $0.name == name }?.role ?? role
                 try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
+                // Prepared first, so that a failure here replaces no key.
+                var remote = token ? try await tokenWithoutKey() : nil
                 let request = KeyRequest(name: name, role: role, days: days)
-                let key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
+                var key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
                 if days == nil, keys.contains(where: { $0.name == name && $0.expires != nil }) {
                     note("warning: unlike the old key, this one never expires; --days limits it")
                 }
@@ -221,7 +233,23 @@ extension ClusterCommand {
                         "warning: replaced key \(name) (\(old.role)): its old secret is refused from now on; --renew confirms that"
                     )
                 }
-                try output.show(key) { print(key.key ?? "") }
+                remote?.accessKey = key.key ?? ""
+                key.token = remote?.text
+                try output.show(key) { print(key.token ?? key.key ?? "") }
+            }
+
+            private func tokenWithoutKey() async throws -> RemoteToken {
+                let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
+                let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+                guard let active = known.authorities.first(where: { $0.state == AuthorityRecord.State.active.word })
+                else {
+                    throw Complaint("the cluster has no CA yet\n    try again in a moment", ExitStatus.unavailable)
+                }
+                let voters = cluster.nodes.filter { $0.wanted == NodeRecord.Role.voter.word }.prefix(
+                    ServerChoice.maxAddresses)
+                return RemoteToken(
+                    fingerprint: try Certificate(pem: active.certificate).fingerprint, accessKey: "",
+                    addresses: voters.map(\.apiAddress))
             }
         }
 

@@ -23,11 +23,20 @@ package enum Commands {
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
     package static let use: any ParsableCommand.Type = UseCommand.self
+    package static let remote: any ParsableCommand.Type = RemoteCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self
 
     /// Runs the supervisor of a lab and exits, if the arguments name it. Call this before the first `await`.
     package static func superviseLab(if arguments: ArraySlice<String>) {
         if arguments.starts(with: ["lab", "supervise"]) { LabCommand.Supervise.main(Array(arguments.dropFirst(2))) }
+    }
+
+    /// Exits like `ParsableCommand.exit(withError:)`, but hides secrets in the arguments that the message quotes.
+    package static func exit(_ root: any ParsableCommand.Type, with error: any Error) -> Never {
+        let status = root.exitCode(for: error)
+        if status.isSuccess || error is ExitCode { root.exit(withError: error) }
+        note(lines: TerminalText(stringLiteral: root.fullMessage(for: error)))
+        root.exit(withError: status)
     }
 
     /// The message for arguments that begin with an unknown subcommand.

@@ -18,7 +18,7 @@ func printVerbatim(_ text: String, terminator: String = "\n") { Swift.print(text
 func note(_ line: String) { note(lines: "\(line)") }
 
 func note(lines text: TerminalText, terminator: String = "\n") {
-    FileHandle.standardError.write(Data((text.description + terminator).utf8))
+    FileHandle.standardError.write(Data((text.description.hidingSecrets + terminator).utf8))
 }
 
 /// Writes without a buffer and without escaping. Returns false if that fails, as when the reader of a pipe has ended.

@@ -27,7 +27,8 @@ struct Selvage: AsyncParsableCommand {
             CommandGroup(name: "Topology", subcommands: Commands.topology),
             CommandGroup(name: "Diagnosis", subcommands: Commands.why),
             CommandGroup(
-                name: "Running", subcommands: [Commands.cluster, Commands.use, NodeCommand.self, Commands.lab]),
+                name: "Running",
+                subcommands: [Commands.cluster, Commands.remote, Commands.use, NodeCommand.self, Commands.lab]),
         ])
 
     /// For a node, blocks SIGTERM and SIGINT before the first thread starts. All threads inherit that, so only a thread that waits for
@@ -42,8 +43,11 @@ struct Selvage: AsyncParsableCommand {
         Commands.superviseLab(if: CommandLine.arguments.dropFirst())
         if let status = await Plugins.run(CommandLine.arguments, version: Founding.version) { Glibc.exit(status) }
         if let message = Commands.misspelling(in: CommandLine.arguments.dropFirst(), of: self) {
-            exit(withError: ValidationError(message))
+            Commands.exit(self, with: ValidationError(message))
         }
-        await main(nil)
+        do {
+            var command = try await asyncParseAsRoot(nil)
+            if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
+        } catch { Commands.exit(self, with: error) }
     }
 }
