@@ -9,68 +9,19 @@ import Glibc
 import Linux
 import Log
 import Manifest
-import Netlink
+import Store
 import Topology
 import Wire
 
 /// Subcommands that found a cluster and let nodes join it.
 extension ClusterCommand {
-    /// Options for a new node.
-    struct NodeOptions: ParsableArguments {
-        @Option(help: "Name of the node.")
-        var name: String = ClusterCommand.hostName
-        @Option(help: "Address of this host for other nodes, clients and tunnels.")
-        var address: String
-        @Option(help: "Port for other nodes.") var peerPort = 7420
-        @Option(help: "Port for clients.") var apiPort = 7421
-        @Option(help: "Address for tunnels, if it differs; \"none\" for a node that forwards nothing.")
-        var tunnelAddress: String?
-        @Option(help: "Directory of the node.") var data = NodeDirectory.standard
-
-        @Flag(help: "Accept addresses that this host doesn't have: behind NAT, or configured later.") var anyAddress =
-            false
-
-        /// Refuses addresses at which other nodes wouldn't find this host.
-        ///
-        /// - Parameter mayComeLater: only warns of an address outside the host's networks. A routed underlay adds it when the node starts.
-        func checkAddresses(mayComeLater: Bool) throws {
-            guard !anyAddress, let all = try? RouteNetlink().addresses() else { return }
-            for text in Set([address, tunnelAddress ?? address]).sorted() where !text.hasPrefix("127.") {
-                guard let wanted = IPAddress(text), !all.contains(where: { $0.own == wanted }) else { continue }
-                let others = all.filter {
-                    $0.own.family == wanted.family && $0.link != "lo" && $0.own.v6?.isLinkLocal != true
-                }
-                let reason =
-                    "\(text) is on no interface of this host"
-                    + others.prefix(8).map { "; \($0.link) has \($0.own)" }.joined()
-                guard mayComeLater, !all.contains(where: { $0.network.contains(wanted) }) else {
-                    throw Complaint(
-                        "\(reason)\n    correct it, or add --any-address if the host is behind NAT or gets it later")
-                }
-                note("warning: \(reason)")
-                try confirm("Use it all the same?", false)
-            }
-        }
-
-        var node: Founding.Node {
-            let host = address.contains(":") && !address.hasPrefix("[") ? "[\(address)]" : address
-            return Founding.Node(
-                name: name, peerAddress: "\(host):\(peerPort)", apiAddress: "\(host):\(apiPort)",
-                tunnelAddress: tunnelAddress == "none" ? nil : tunnelAddress ?? address)
-        }
-
-        mutating func validate() throws {
-            if !isValidName(name) { throw ValidationError("--name \(name): use up to 63 letters, digits, -, _ and .") }
-            for port in [peerPort, apiPort] where !(1...65_535).contains(port) {
-                throw ValidationError("\(port) is no port: use 1 to 65535")
-            }
-            for text in [address, tunnelAddress ?? address] where text != "none" {
-                guard IPAddress(text) != nil else {
-                    throw ValidationError("\(text) is no address: write one such as 192.0.2.1 or 2001:db8::1")
-                }
-            }
-            if peerPort == apiPort { throw ValidationError("--peer-port and --api-port must differ") }
-        }
+    /// The output of `init` and `join`.
+    private struct SetupResult: Encodable {
+        var cluster: String
+        var id: String?
+        var node: String
+        var role: String?
+        var changed = true
     }
 
     /// The command that starts the node of a directory.
@@ -91,25 +42,32 @@ extension ClusterCommand {
             commandName: "init", abstract: "Create a cluster with its certificate authority and its first node.",
             discussion: "Run it once, on one host; then start the node: selvage node.")
         @OptionGroup var output: OutputOptions
-        @OptionGroup var node: NodeOptions
+        @OptionGroup var node: NewNodeOptions
         @Option(help: "Name of the cluster.") var cluster = "selvage"
         @Flag(help: "Encrypt the tunnels between hosts. Tunnels over IPv6 need this.") var encrypt = false
+        @Flag(
+            help:
+                "Succeed without a change if this node has already founded the cluster. See changed in the JSON output."
+        )
+        var ifNeeded = false
         @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
 
         func perform() async throws {
             guard isValidName(cluster) else {
                 throw Complaint("--cluster \(cluster): use letters, digits, - and .", ExitStatus.usage)
             }
-            try node.checkAddresses(mayComeLater: true)
+            if ifNeeded, let existing = try node.existingNode() { return try reportUnchanged(existing) }
+            let new = try node.resolve()
+            try node.checkAddresses(of: new, mayComeLater: true)
             let id = try Founding.found(
-                node.node, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds,
+                new, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds,
                 encrypts: encrypt)
-            if !encrypt, node.node.tunnelAddress?.contains(":") == true {
+            if !encrypt, new.tunnelAddress?.contains(":") == true {
                 note(
                     "warning: only encrypted tunnels go over IPv6: apply a manifest with encrypt: true before others join"
                 )
             }
-            try output.show(["cluster": cluster, "id": id, "node": node.name]) {
+            try output.show(SetupResult(cluster: cluster, id: id, node: node.name)) {
                 print(
                     lines: """
                         Cluster \(cluster) (\(id)) has its first node, \(node.name).
@@ -118,16 +76,33 @@ extension ClusterCommand {
                         """)
             }
         }
+
+        private func reportUnchanged(_ existing: NodeDirectory.Identity) throws {
+            if existing.clusterName.isEmpty {
+                throw node.mismatch("joined cluster \(existing.cluster), and didn't found it")
+            }
+            if existing.clusterName != cluster {
+                throw node.mismatch("has --cluster \(existing.clusterName), not \(cluster)")
+            }
+            if encrypt, existing.encryptedZones == nil {
+                throw Complaint(
+                    "--encrypt: cluster \(cluster) exists without encryption\n    apply a manifest with encrypt: true")
+            }
+            try output.show(SetupResult(cluster: cluster, id: existing.cluster, node: node.name, changed: false)) {
+                print("unchanged: \(node.name) has already founded cluster \(cluster)")
+            }
+        }
     }
 
     struct Token: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "token", abstract: "Create a token for a single node to join; or list or delete tokens.")
+            commandName: "token", abstract: "Create a join token, or list or delete tokens.")
         @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Option(help: "How long the token is valid: 90s, 10m, 1h, 2d.") var ttl = "1h"
         @Option(help: "Role of the new node: voter, learner, or auto (a voter while there are fewer than five).")
         var role = "auto"
+        @Option(help: "How many nodes may join with the token.") var uses = 1
         @Flag(help: "List the tokens.") var list = false
         @Option(help: "Delete the token with this id.") var delete: String?
 
@@ -140,16 +115,28 @@ extension ClusterCommand {
                 let tokens: [TokenAnswer] = try await client.value("GET", "/v1/cluster/tokens")
                 try output.show(tokens) {
                     output.table(
-                        ["ID", "ROLE", "EXPIRES", "USED BY"],
-                        tokens.map { [$0.id, $0.role, $0.expires, $0.usedBy ?? "-"] }, none: "no tokens")
+                        ["ID", "ROLE", "EXPIRES", "USED BY", "USES LEFT"],
+                        tokens.map(Self.row), none: "no tokens")
                 }
                 return
             }
             guard let seconds = Fields.milliseconds(in: ttl).map({ Int($0 / 1000) }), (60...604_800).contains(seconds)
             else { throw Complaint("--ttl \(ttl): use 1m to 7d") }
-            let request = TokenRequest(seconds: seconds, role: role)
+            guard (1...Int(JoinToken.maxUses)).contains(uses) else {
+                throw Complaint("--uses \(uses): use 1 to \(JoinToken.maxUses)", ExitStatus.usage)
+            }
+            let request = TokenRequest(seconds: seconds, role: role, uses: uses > 1 ? UInt16(uses) : nil)
             let token: TokenAnswer = try await client.value("POST", "/v1/cluster/tokens", body: request)
             try output.show(token) { print(token.token ?? "") }
+        }
+
+        private static func row(_ token: TokenAnswer) -> [String] {
+            let nodes = token.nodes ?? token.usedBy.map { [$0] } ?? []
+            let names = nodes.prefix(3).joined(separator: ",") + (nodes.count > 3 ? ",+\(nodes.count - 3)" : "")
+            return [
+                token.id, token.role, token.expires, nodes.isEmpty ? "-" : names,
+                "\(Int(token.uses ?? 1) - nodes.count)",
+            ]
         }
     }
 
@@ -160,26 +147,77 @@ extension ClusterCommand {
                 "Afterwards start the node: selvage node. A join that was cut off can be tried again with the same token."
         )
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The output of selvage cluster token.") var token: String
-        @OptionGroup var node: NodeOptions
+        @Argument(help: "The output of selvage cluster token; - reads standard input.") var token: String?
+        @Option(help: "File with the token, which keeps it out of the process list; - is standard input.")
+        var tokenFile: String?
+        @Flag(
+            help:
+                "Succeed without a change if this node is already in the token's cluster. See changed in the JSON output."
+        )
+        var ifNeeded = false
+        @Option(
+            help: ArgumentHelp(
+                "Keep trying for this long while the cluster is unreachable: 30s, 10m.", valueName: "duration"),
+            transform: Self.duration)
+        var retry: Duration?
+        @OptionGroup var node: NewNodeOptions
         @Option(
             help:
                 "File with the routers through which this host is reached. The node keeps a copy. See docs/underlay.md."
         )
         var underlay: String?
 
+        private static func duration(_ text: String) throws -> Duration {
+            guard let time = Fields.milliseconds(in: text), time <= 86_400_000 else {
+                throw ValidationError("use 1s to 1d")
+            }
+            return .milliseconds(time)
+        }
+
+        func validate() throws {
+            if (token == nil) == (tokenFile == nil) { throw ValidationError("pass either a token or --token-file") }
+            if underlay == "-", tokenFile ?? token == "-" {
+                throw ValidationError("the token and --underlay can't both come from standard input")
+            }
+        }
+
         func perform() async throws {
-            guard let parsed = Founding.Token(token) else {
+            let file = token == "-" ? token : tokenFile
+            let text = try file.map { try CredentialSource.read($0, for: "--token-file") } ?? token
+            guard let parsed = text.flatMap({ Founding.Token($0) }) else {
                 throw Complaint("the token is incomplete: copy the whole output of selvage cluster token")
             }
-            if NodeDirectory(node.data).underlayFile(underlay) == nil { try node.checkAddresses(mayComeLater: false) }
-            let (cluster, role) = try await reachOthers { try await join(parsed, $0) }
-            try output.show(["cluster": cluster, "node": node.name, "role": "\(role)"]) {
+            if ifNeeded, let existing = try node.existingNode() { return try await reportUnchanged(existing, parsed) }
+            let isRouted = NodeDirectory(node.data).underlayFile(underlay) != nil
+            if isRouted, node.address == nil {
+                throw Complaint("a routed underlay needs --address: pass its loopback address", ExitStatus.usage)
+            }
+            let new = try node.resolve(toward: parsed.addresses)
+            if !isRouted { try node.checkAddresses(of: new, mayComeLater: false) }
+            let (cluster, role) = try await reachOthers { try await join(parsed, new, $0) }
+            try output.show(SetupResult(cluster: cluster, node: node.name, role: role)) {
                 print(
                     lines: """
                         \(node.name) joined cluster \(cluster) and becomes a \(role).
                         Start it:             \(ClusterCommand.start(node.data))
                         """)
+            }
+        }
+
+        private func reportUnchanged(_ existing: NodeDirectory.Identity, _ token: Founding.Token) async throws {
+            switch try await Founding.membership(of: NodeDirectory(node.data), in: token) {
+            case .member: break
+            case .unconfirmed:
+                note("warning: the cluster didn't confirm the membership, so only local files were checked")
+            case .removed:
+                throw Complaint(
+                    "\(node.name) was removed from the cluster\n    stop its node, delete \(node.data), and join with a new token"
+                )
+            case .otherAuthority:
+                throw node.mismatch("belongs to another cluster than the token, or the CA was rotated")
+            }
+            try output.show(SetupResult(cluster: existing.cluster, node: node.name, changed: false)) {
+                print("unchanged: \(node.name) is already in cluster \(existing.cluster)")
             }
         }
 
@@ -213,18 +251,19 @@ extension ClusterCommand {
         private static let patience = Duration.seconds(20)
 
         private func join(
-            _ token: Founding.Token, _ daemon: UnderlayDaemon?
+            _ token: Founding.Token, _ new: Founding.Node, _ daemon: UnderlayDaemon?
         ) async throws -> (cluster: String, role: String) {
-            let deadline = ContinuousClock.now + Self.patience
+            let deadline = ContinuousClock.now + (retry ?? (daemon == nil ? .zero : Self.patience))
             while true {
                 do {
-                    return try await Founding.join(token, node.node, in: NodeDirectory(node.data))
+                    return try await Founding.join(token, new, in: NodeDirectory(node.data))
                 } catch let error as NodeError {
-                    guard let daemon, error.isUnreachable else { throw error }
+                    guard error.isUnreachable else { throw error }
                     if ContinuousClock.now < deadline {
-                        try await Task.sleep(for: .milliseconds(200))
+                        try await Task.sleep(for: .milliseconds(retry == nil ? 200 : 1000))
                         continue
                     }
+                    guard let daemon else { throw error }
                     let peers = daemon.status().peers.map {
                         "\($0.address) \($0.state)" + ($0.problem.map { " (\($0))" } ?? "")
                     }
