@@ -14,14 +14,20 @@ extension ClusterCommand {
         static let configuration = CommandConfiguration(
             commandName: "snapshot",
             abstract: "Save the cluster's state to a file, inspect it, or restore it.",
+            discussion: "    selvage cluster snapshot save backup.snap",
             subcommands: [Save.self, Inspect.self, Restore.self])
 
         struct Save: ReportingCommand {
-            static let configuration = CommandConfiguration(commandName: "save", abstract: "Save a snapshot to a file.")
+            static let configuration = CommandConfiguration(
+                commandName: "save", abstract: "Save a snapshot to a file.",
+                discussion: """
+                        selvage cluster snapshot save backup.snap
+                        selvage cluster snapshot save - | gzip > backup.snap.gz
+                    """)
             @OptionGroup var output: OutputOptions
-            @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "The file; - is standard output.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
+            @OptionGroup(title: "Connection") var client: ClientOptions
 
             func perform() async throws {
                 let isPiped = FileArgument.isStandardOutput(file)
@@ -49,7 +55,8 @@ extension ClusterCommand {
 
         struct Inspect: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "inspect", abstract: "Show what a snapshot contains, and check that it is complete.")
+                commandName: "inspect", abstract: "Show what a snapshot contains, and check that it is complete.",
+                discussion: "    selvage cluster snapshot inspect backup.snap")
             @OptionGroup var output: OutputOptions
             @Argument(help: "The file; - is standard input.") var file: String
 
@@ -76,6 +83,8 @@ extension ClusterCommand {
                 discussion: """
                     The new cluster has a new id and a new certificate authority, so nodes of the old one are refused. It keeps \
                     the virtual network and the API keys. Let the other nodes join again.
+
+                        selvage cluster snapshot restore backup.snap --name n1
                     """)
             @OptionGroup var output: OutputOptions
             @Argument(help: "The file; - is standard input.") var file: String
@@ -107,6 +116,8 @@ extension ClusterCommand {
                 a new id and a new certificate authority, and keeps its state. Changes that the other nodes acknowledged but \
                 that hadn't reached it are lost. All other nodes must be wiped and join again. Choose the survivor with the \
                 longest log: selvage cluster status shows it on each.
+
+                    selvage cluster recover --cluster ID
                 """)
         @OptionGroup var output: OutputOptions
         @Option(help: "Directory of the node.") var data = NodeDirectory.standard

@@ -18,8 +18,10 @@ extension ClusterCommand {
                 Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without \
                 interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new \
                 certificates. Then nodes change to the new one. A node that is down must come back or be removed first.
+
+                    selvage cluster certs --issue alice --role operator
+                    selvage cluster certs --revoke alice
                 """)
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @OptionGroup var output: OutputOptions
         @Flag(help: "Replace the certificate authority.") var rotate = false
         @Option(
@@ -35,6 +37,7 @@ extension ClusterCommand {
         @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
         @Option(help: "Days until the client's certificate expires.") var days = 365
         @Option(help: "Directory for the files; - prints key, certificate and CA as one PEM bundle.") var out = "."
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             if let revoke {
@@ -174,13 +177,15 @@ extension ClusterCommand {
     struct Keys: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "keys", abstract: "List, create or delete keys with which programs use the HTTP API.",
+            discussion: "    selvage cluster keys create ci --role tenant:shop",
             subcommands: [List.self, Create.self, Delete.self], defaultSubcommand: List.self)
 
         struct List: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "list", abstract: "List the keys, without their secrets.")
-            @OptionGroup(title: "Connection") var client: ClientOptions
+                commandName: "list", abstract: "List the keys, without their secrets.",
+                discussion: "    selvage cluster keys list")
             @OptionGroup var output: OutputOptions
+            @OptionGroup(title: "Connection") var client: ClientOptions
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
@@ -200,8 +205,11 @@ extension ClusterCommand {
 
         struct Create: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.")
-            @OptionGroup(title: "Connection") var client: ClientOptions
+                commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.",
+                discussion: """
+                        selvage cluster keys create ci --role tenant:shop > ci.key
+                        selvage cluster keys create laptop --role operator --token
+                    """)
             @OptionGroup var output: OutputOptions
             @Argument(help: "Its name.") var name: String
             @Option(help: "viewer, tenant:NAME or operator. Without this option an existing key keeps its role.")
@@ -213,6 +221,7 @@ extension ClusterCommand {
                     "Print a token for selvage remote add. It contains the key, the CA's fingerprint and the voters' addresses."
             )
             var token = false
+            @OptionGroup(title: "Connection") var client: ClientOptions
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
@@ -254,10 +263,12 @@ extension ClusterCommand {
         }
 
         struct Delete: ReportingCommand {
-            static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a key.")
+            static let configuration = CommandConfiguration(
+                commandName: "delete", abstract: "Delete a key.",
+                discussion: "    selvage cluster keys delete ci")
             @OptionGroup var output: OutputOptions
-            @OptionGroup(title: "Connection") var client: ClientOptions
             @Argument(help: "Its name.") var name: String
+            @OptionGroup(title: "Connection") var client: ClientOptions
 
             func perform() async throws {
                 try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")

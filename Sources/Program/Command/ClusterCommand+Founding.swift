@@ -40,7 +40,12 @@ extension ClusterCommand {
     struct Init: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "init", abstract: "Create a cluster with its certificate authority and its first node.",
-            discussion: "Run it once, on one host; then start the node: selvage node.")
+            discussion: """
+                Run it once, on one host; then start the node: selvage node.
+
+                    selvage cluster init
+                    selvage cluster init --if-needed --name n1 --address 192.0.2.1 --encrypt
+                """)
         @OptionGroup var output: OutputOptions
         @OptionGroup var node: NewNodeOptions
         @Option(help: "Name of the cluster.") var cluster = "selvage"
@@ -96,8 +101,12 @@ extension ClusterCommand {
 
     struct Token: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "token", abstract: "Create a join token, or list or delete tokens.")
-        @OptionGroup(title: "Connection") var client: ClientOptions
+            commandName: "token", abstract: "Create a join token, or list or delete tokens.",
+            discussion: """
+                    selvage cluster token
+                    selvage cluster token --uses 20 --ttl 1d --role learner
+                    selvage cluster token --delete 5f3a9c01
+                """)
         @OptionGroup var output: OutputOptions
         @Option(help: "How long the token is valid: 90s, 10m, 1h, 2d.") var ttl = "1h"
         @Option(help: "Role of the new node: voter, learner, or auto (a voter while there are fewer than five).")
@@ -105,6 +114,7 @@ extension ClusterCommand {
         @Option(help: "How many nodes may join with the token.") var uses = 1
         @Flag(help: "List the tokens.") var list = false
         @Option(help: "Delete the token with this id.") var delete: String?
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             if let delete {
@@ -143,8 +153,12 @@ extension ClusterCommand {
     struct Join: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "join", abstract: "Make this host a node of a cluster, with a token.",
-            discussion:
-                "Afterwards start the node: selvage node. A join that was cut off can be tried again with the same token."
+            discussion: """
+                Afterwards start the node: selvage node. A join that was cut off can be tried again with the same token.
+
+                    selvage cluster join TOKEN
+                    selvage cluster join --if-needed --token-file /run/join-token --retry 10m
+                """
         )
         @OptionGroup var output: OutputOptions
         @Argument(help: "The output of selvage cluster token; - reads standard input.") var token: String?

@@ -14,6 +14,8 @@ extension ClusterCommand {
             discussion: """
                 On each host that gets another address: stop the node, change the host's address, run this with all \
                 hosts that change, and start the node. To correct a mistake, run it again. See docs/renumbering.md.
+
+                    selvage cluster renumber n1=198.51.100.1 n2=198.51.100.2
                 """)
         @OptionGroup var output: OutputOptions
         @Argument(help: "New addresses for nodes and clients, as HOST=ADDRESS. Tunnels that had the same one follow.")

@@ -10,13 +10,16 @@ struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster", abstract: "Create a cluster, let nodes join, and manage its members.",
         discussion: """
-            Three nodes from nothing:
-              n1$ selvage cluster init --name n1 --address 192.0.2.1
-              n1$ systemctl enable --now selvage
-              n1$ selvage cluster token
-              n2$ selvage cluster join TOKEN --name n2 --address 192.0.2.2
-              n2$ systemctl enable --now selvage
-              n3$ (the same, with a token of its own)
+            On the first host:
+
+                selvage cluster init
+                systemctl enable --now selvage
+                selvage cluster token --uses 2
+
+            On two more hosts:
+
+                selvage cluster join TOKEN
+                systemctl enable --now selvage
 
             \(ExitStatus.help)
             """,
@@ -26,9 +29,11 @@ struct ClusterCommand: AsyncParsableCommand {
         ])
 
     struct List: ReportingCommand {
-        static let configuration = CommandConfiguration(commandName: "list", abstract: "List the nodes.")
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "List the nodes.",
+            discussion: "    selvage cluster list")
         @OptionGroup var output: OutputOptions
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws { try await Self.show(nil, client, output) }
 
@@ -68,10 +73,14 @@ struct ClusterCommand: AsyncParsableCommand {
     struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Show the cluster's status: leader, logs, certificates, alarms.",
-            discussion: "Exit status 1 when there is an alarm, 5 when there is no leader.")
-        @OptionGroup(title: "Connection") var client: ClientOptions
+            discussion: """
+                Exit status 1 when there is an alarm, 5 when there is no leader.
+
+                    selvage cluster status --strict
+                """)
         @OptionGroup var output: OutputOptions
         @Flag(help: "Also end with 1 if a node isn't up, or can't be relied on.") var strict = false
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
@@ -110,22 +119,24 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Promote: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.")
+            commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.",
+            discussion: "    selvage cluster promote n4")
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the node doesn't answer.") var force = false
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client, output) }
     }
 
     struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.")
+            commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.",
+            discussion: "    selvage cluster demote n4")
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client, output) }
     }
@@ -136,12 +147,14 @@ struct ClusterCommand: AsyncParsableCommand {
             discussion: """
                 The command lists the secrets that the node knew, such as the key of the certificate authority on a voter, and \
                 how to replace them. Until they are replaced, selvage cluster status has an alarm.
+
+                    selvage cluster remove n3
                 """)
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
@@ -185,10 +198,11 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Transfer: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "transfer", abstract: "Transfer leadership to another voter.")
+            commandName: "transfer", abstract: "Transfer leadership to another voter.",
+            discussion: "    selvage cluster transfer n2")
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @Argument(help: "The new leader. Default: the voter with the most recent log.") var node: String?
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             let answer: [String: String] = try await client.value(
@@ -205,11 +219,13 @@ struct ClusterCommand: AsyncParsableCommand {
             discussion: """
                 Replace the program and restart the node on one host after the other. Until you run this command, each node can \
                 go back to the previous version. Afterwards none can.
+
+                    selvage cluster upgrade
                 """)
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
         @Flag(help: "Proceed even if some nodes don't answer.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
+        @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             try confirm("Finish the upgrade? No node can go back to the previous version.", yes)
