@@ -225,7 +225,10 @@ let unitTests: [Target] = [
     tests("Client", [nioCore, nioEmbedded, nioHTTP, nioPosix]),
     tests(
         "Command",
-        ["API", "Answers", "Client", "Diagnosis", "Endpoints", "Manifest", "Simulation", "Topology", argumentParser]),
+        [
+            "API", "Answers", "Client", "Diagnosis", "Endpoints", "Founding", "Manifest", "Simulation", "Topology",
+            "Wire", argumentParser,
+        ]),
     tests("Consensus", ["ClusterSimulation"]),
     tests("Datapath", ["CLinux", "HostStack", "Linux", "Netlink", "Wire"]),
     tests("Diagnosis", ["Fields", "Topology", "Wire"]),
