@@ -239,7 +239,8 @@ package enum Founding {
         let now = token.made ?? wallSeconds()
         let context = try TLSContext(
             identity: nil, authorities: [authority], verification: .required, expiry: .checked(by: { now }))
-        let client = APIClient(.tls(host: address.host, port: address.port, context, name: nil))
+        // The CA signs client certificates too. Every node's certificate has this address, even behind NAT, and no client's has.
+        let client = APIClient(.tls(host: address.host, port: address.port, context, name: "127.0.0.1"))
         let key = try persistentKey(directory)
         let id = nodeID(publicKey: try key.publicKeyPEM())
         let request = JoinRequest(
