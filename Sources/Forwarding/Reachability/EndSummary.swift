@@ -3,19 +3,19 @@ import Fabric
 import Topology
 import Wire
 
-/// Words one end of an ``Opening`` briefly: security groups in place of their members, and no address ranges that merely
+/// Words one end of an ``Opening`` briefly: sets in place of their ports, and no address ranges that merely
 /// say "any".
 struct EndSummary {
     private let search: Search
-    private let groupSizes: [DevicePath: Int]
+    private let setSizes: [PortSet: Int]
     /// The addresses of ports, by tenant.
     private let assigned: [String: Addresses]
     private let exits: Set<TerminalID>
 
-    /// - Parameter groupSizes: the member counts of the groups that may be named.
-    init(_ search: Search, groupSizes: [DevicePath: Int]) {
+    /// - Parameter setSizes: the member counts of the sets that may be named.
+    init(_ search: Search, setSizes: [PortSet: Int]) {
         self.search = search
-        self.groupSizes = groupSizes
+        self.setSizes = setSizes
         assigned = Dictionary(grouping: search.region.machines + search.region.fixtures, by: \.path.device.tenant)
             .mapValues { Addresses(addresses: $0.flatMap(\.addresses).map(\.address).sorted()) }
         exits = Set(search.terminals.filter { $0.leadsOutside && !search.isForeign($0.id) }.map(\.id))
@@ -24,7 +24,7 @@ struct EndSummary {
     func text(of end: Opening.End, _ ids: Set<TerminalID>, _ addresses: Addresses, preposition: String) -> String {
         var (end, preposition) = (end, preposition)
         let terminals = ids.compactMap { search.byID[$0] }
-        if end.kind == "ports" { nameGroups(of: terminals, in: &end) }
+        if end.kind == "ports" { nameSets(of: terminals, in: &end) }
         if end.kind == "outside", ids == exits { (end.names, end.count) = ([], 0) }
         guard let family = addresses.family, !terminals.isEmpty else { return end.words(preposition) }
         let absent = Addresses(all: family).subtracting(addresses)
@@ -46,22 +46,19 @@ struct EndSummary {
             && terminal.spare.intersection(absent).isSubset(of: assigned[terminal.tenant] ?? Addresses())
     }
 
-    /// Names each group of several ports that are all part of the end.
-    private func nameGroups(of terminals: [Terminal], in end: inout Opening.End) {
-        func groups(_ terminal: Terminal) -> [DevicePath] {
-            terminal.port.security.map { DevicePath(tenant: terminal.tenant, name: $0) }
-        }
+    /// Names each set of several ports that are all part of the end, the largest first.
+    private func nameSets(of terminals: [Terminal], in end: inout Opening.End) {
         let sizes = Dictionary(
-            terminals.flatMap { one in groups(one).map { ($0, ports(of: one).count) } }, uniquingKeysWith: +)
-        let complete = sizes.filter { $1 > 1 && $1 == groupSizes[$0] }.sorted {
+            terminals.flatMap { one in one.port.sets.map { ($0, ports(of: one).count) } }, uniquingKeysWith: +)
+        let complete = sizes.filter { $1 > 1 && $1 == setSizes[$0] }.sorted {
             ($1.value, $0.key) < ($0.value, $1.key)
         }
         if complete.isEmpty { return }
         var rest = terminals
         end.names = []
-        for (group, _) in complete where rest.contains(where: { groups($0).contains(group) }) {
-            rest.removeAll { groups($0).contains(group) }
-            end.names.append("group \(group)")
+        for (set, _) in complete where rest.contains(where: { $0.port.sets.contains(set) }) {
+            rest.removeAll { $0.port.sets.contains(set) }
+            end.names.append(set.name)
         }
         end.count = end.names.count + rest.map { ports(of: $0).count }.reduce(0, +)
         end.names += rest.flatMap { ports(of: $0).prefix(Opening.End.briefCount) }.sorted().map(\.description)
@@ -69,6 +66,37 @@ struct EndSummary {
 
     private func ports(of terminal: Terminal) -> [PortPath] {
         if case .machines(let number) = terminal.id { search.partition.ports[number] } else { [terminal.port.path] }
+    }
+}
+
+/// Ports that one name can stand for. Of sets with the same members, the earlier case is named.
+enum PortSet: Hashable, Comparable {
+    case securityGroup(DevicePath)
+    case bridge(DevicePath)
+    case tenant(String)
+
+    static func sizes(in topology: Topology) -> [PortSet: Int] {
+        topology.ports.values.reduce(into: [:]) { sizes, port in
+            for set in port.sets { sizes[set, default: 0] += 1 }
+        }
+    }
+
+    fileprivate var name: String {
+        switch self {
+        case .securityGroup(let path): "group \(path)"
+        case .bridge(let path): "all of \(path)"
+        case .tenant(let name): "all of \(name)"
+        }
+    }
+}
+
+extension Port {
+    fileprivate var sets: [PortSet] {
+        guard kind == .bridge, peer == nil else { return [] }
+        let tenant = path.device.tenant
+        return security.map { .securityGroup(DevicePath(tenant: tenant, name: $0)) } + [
+            .bridge(path.device), .tenant(tenant),
+        ]
     }
 }
 

@@ -79,10 +79,10 @@ extension Search {
     ///
     /// - Parameters:
     ///   - viewer: the tenant that mustn't learn of others.
-    ///   - groupSizes: the member counts of the security groups that summaries may name.
+    ///   - setSizes: the member counts of the sets that summaries may name.
     ///   - users: the open connections of a passage.
     func openings(
-        _ ways: [Way: [OpenServices]], for viewer: String?, groupSizes: [DevicePath: Int] = [:],
+        _ ways: [Way: [OpenServices]], for viewer: String?, setSizes: [PortSet: Int] = [:],
         users: ((Way, OpenServices) -> Set<ConnectionTuple>)? = nil
     )
         -> [Opening]
@@ -122,7 +122,7 @@ extension Search {
         closeMeshes(&rows)
         rows.merge(\.to.terminals, []) { $0.formUnion($1) }
         if rows.isEmpty { return [] }
-        let summary = EndSummary(self, groupSizes: groupSizes)
+        let summary = EndSummary(self, setSizes: setSizes)
         func summarized(_ end: Row.End, _ preposition: String) -> Opening.End {
             var whole = describe(end)
             whole.summary = summary.text(of: whole, end.terminals, end.addresses, preposition: preposition)

@@ -30,7 +30,7 @@ package struct ReachAnswer: Codable, Sendable {
             // Published ports connect regions.
             regions = [Region.devices(around: topology.devices(of: server) + regions.joined(), in: [topology])]
         }
-        let groupSizes = topology.securityGroupSizes
+        let setSizes = PortSet.sizes(in: topology)
         for devices in regions where !budget.isSpent {
             var region = Region(devices, of: topology)
             if let own = tenant ?? from.tenant ?? to.tenant, !budget.affords(region.weight) {
@@ -41,7 +41,7 @@ package struct ReachAnswer: Codable, Sendable {
             }
             guard budget.take(region.weight) else { break }
             let search = Search(region, Partition([region], parties: [from, to]), tenant: tenant, budget: budget)
-            items += search.openings(search.ways(from: from, to: to), for: viewer, groupSizes: groupSizes)
+            items += search.openings(search.ways(from: from, to: to), for: viewer, setSizes: setSizes)
             if items.isEmpty, !budget.isSpent { obstacle = obstacle ?? search.obstacle(from: from, to: to) }
             found.formUnion(search.takeGaps().union(search.prober.notes))
         }
@@ -157,14 +157,6 @@ extension [Opening] {
 }
 
 extension Topology {
-    fileprivate var securityGroupSizes: [DevicePath: Int] {
-        ports.values.reduce(into: [:]) { sizes, port in
-            for name in port.security {
-                sizes[DevicePath(tenant: port.path.device.tenant, name: name), default: 0] += 1
-            }
-        }
-    }
-
     /// `nil`: of all tenants.
     func devices(of tenant: String?) -> [DevicePath] {
         (Array(bridges.keys) + routers.keys).filter { tenant ?? $0.tenant == $0.tenant }

@@ -10,13 +10,16 @@ enum Columns {
         // Escape before measuring, because escapes are wider.
         let rows = rows.map { $0.map(\.escapingControlCharacters) }
         let widths = widths(of: rows, within: width)
-        return rows.flatMap { row in
+        let blocks = rows.map { row in
             let cells = zip(row, widths).map { width == nil ? [$0] : $0.wrapped(to: $1) }
             return (0..<(cells.map(\.count).max() ?? 1)).map { number in
                 let line = zip(cells, widths).map { pad($0.dropFirst(number).first ?? "", $1) }.joined(separator: gap)
                 return line.lastIndex { $0 != " " }.map { String(line[...$0]) } ?? ""
             }
         }
+        // Blank lines show where a row ends, unless the first column does.
+        let isAmbiguous = rows.contains { $0.first?.count ?? 0 > widths.first ?? 0 }
+        return Array(blocks.joined(separator: isAmbiguous ? [""] : []))
     }
 
     private static let gap = "  "

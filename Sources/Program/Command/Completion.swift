@@ -25,7 +25,7 @@ extension CompletionKind {
 }
 
 /// Looks up the names that continue a word. Any failure gives no names, because an error would garble the user's line.
-struct NameCompletion {
+private struct NameCompletion {
     let words: [String]
     let prefix: String
 
@@ -47,7 +47,7 @@ struct NameCompletion {
     }
 
     /// The connection options on the line, without the command's own.
-    var connectionArguments: [String] {
+    private var connectionArguments: [String] {
         // Bash splits words at `=` and `:`; other shells don't.
         let joined = words.joined(separator: "\0").replacing("\0:\0", with: ":")
         let words = joined.split { $0 == "\0" || $0 == "=" }.map(String.init)
@@ -66,7 +66,7 @@ struct NameCompletion {
     }
 
     /// Full names, or else short ones.
-    func matches(among names: [String]) -> [String] {
+    private func matches(among names: [String]) -> [String] {
         // The shell evaluates what it gets, and the names come from the network.
         let valid = names.filter { $0.split(separator: "/").allSatisfy { isValidName($0) } }
         let full = valid.filter { $0.hasPrefix(prefix) }
