@@ -21,7 +21,7 @@ struct AttachCommand: ReportingCommand {
     @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)
@@ -52,7 +52,7 @@ struct DetachCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The bridge, as tenant/bridge or a unique name.", completion: .bridges) var bridge: String
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)

@@ -62,7 +62,7 @@ struct BindCommand: ReportingCommand {
     @Argument(help: "The interface there.") var interface: String
     @Flag(help: "If the port is bound on another host, move it only when the machine sends its first frame here.")
     var onFirstFrame = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
@@ -100,7 +100,7 @@ struct UnbindCommand: ReportingCommand {
     @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
     @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.", completion: .hosts)
     var from: String?
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)
@@ -146,7 +146,7 @@ struct MigrateCommand: ReportingCommand {
     @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
     @Argument(help: "The host that it moves to.", completion: .hosts) var host: String
     @Option(help: "The interface on the new host, if its name differs.") var interface: String?
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let port = try await Objects.resolve(port, of: Objects.kind("port"), client)

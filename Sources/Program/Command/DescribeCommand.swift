@@ -18,7 +18,7 @@ struct DescribeCommand: ReportingCommand {
     @Argument(help: "The kind.", completion: .objectKinds) var kind: String
     @Argument(help: "The object.", completion: .objectNames) var name: String
     @Flag(help: "Read the node's local state.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let isNode = kind == "node" || kind == "nodes"

@@ -43,7 +43,7 @@ struct DoctorCommand: ReportingCommand {
     @Option(help: "Directory of the node. Default: \(NodeDirectory.standard).") var data: String?
     @OptionGroup(title: "Hosts without a node") var planned: PlannedNode
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     /// The settings that a host will get, or that those at the named addresses have.
     struct PlannedNode: ParsableArguments {

@@ -25,7 +25,7 @@ struct GetCommand: ReportingCommand {
     @Option(help: "Only ports of this device.", completion: .devices) var device: String?
     @Option(help: "Only ports on this host.", completion: .hosts) var host: String?
     @Flag(help: "Read the node's local state: works without a quorum.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         if kind == "node" || kind == "nodes" { return try await ClusterCommand.List.show(name, client, output) }

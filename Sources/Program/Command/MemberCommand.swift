@@ -43,7 +43,7 @@ struct MemberCommand: ReportingCommand {
     @Flag(help: "Add the member to the pool.") var add = false
     @Flag(help: "Remove the member from the pool.") var remove = false
     @Flag(help: "Show the node's local state: works without a quorum.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func validate() throws {
         if add, remove { throw ValidationError("--add and --remove exclude each other") }

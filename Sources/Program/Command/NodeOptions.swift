@@ -8,7 +8,7 @@ import Lab
 struct NodeOptions: ParsableArguments {
     @Option(help: "Host of the node to query. Default in a lab: all hosts.", completion: .hosts)
     var host: String?
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     /// The selected hosts, each with the client to query: all hosts of a lab, or a single node.
     func places() async throws -> [(host: String, client: APIClient)] {

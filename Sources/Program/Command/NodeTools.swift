@@ -245,7 +245,7 @@ struct TopologyCommand: ReportingCommand {
             """)
 
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let answer = try await client.call("GET", "/v1/export", query: [("stale", "true"), ("managed", "true")])

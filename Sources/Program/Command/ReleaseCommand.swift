@@ -17,7 +17,7 @@ struct ReleaseCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @Argument(help: "The host.", completion: .hosts) var host: String
     @Argument(help: "The interface there.") var interface: String
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let answer: Value = try await client.value(

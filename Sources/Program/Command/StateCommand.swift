@@ -228,7 +228,7 @@ extension StateCommand {
 
                     selvage state rotate
                 """)
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             try await client.call("POST", "/v1/cluster/state-secrets/rotate")

@@ -22,7 +22,7 @@ struct WatchCommand: ReportingCommand {
     @Option(help: "Only objects of this kind.", completion: .objectKinds) var kind: String?
     @Option(help: "Only this tenant's objects.", completion: .tenants) var tenant: String?
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         var query: [(String, String)] = []

@@ -19,7 +19,7 @@ struct ConsoleCommand: ReportingCommand {
 
     @Option(help: "The port on 127.0.0.1. Default: a free one.") var port: UInt16?
     @Flag(help: "Only print the address.") var noOpen = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     private static let connectionLimit = 512
 

@@ -19,7 +19,7 @@ struct CaptureCommand: ReportingCommand {
     @Option(name: .shortAndLong, help: "The file. Default: standard output.") var write = "-"
     @Option(name: .shortAndLong, help: "End after so many frames.") var count: Int?
     @Option(help: "End after this time.") var seconds: Int?
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         if write == "-", isatty(STDOUT_FILENO) == 1 {

@@ -24,7 +24,7 @@ struct ObserveCommand: ReportingCommand {
     @Flag(help: "List pairs of ports by their bytes.") var top = false
     @Flag(help: "Include health checks.") var checks = false
     @Option(help: "Only what was seen in the last so many seconds.") var seconds = 300
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     /// The time that each question of `--follow` looks back.
     private static let overlapSeconds = 3

@@ -18,7 +18,7 @@ struct ReachCommand: ReportingCommand {
     @Option(help: "The servers. Default: all.", completion: .ports) var to: String?
     @Option(help: "Only connections with an end in this tenant.", completion: .tenants) var tenant: String?
     @Flag(help: "Read the node's local state.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let answer: ReachAnswer = try await client.value(

@@ -15,7 +15,7 @@ extension StateCommand {
         @OptionGroup var output: OutputOptions
         @Argument(help: "As lists show it, in quotes: 'tcp 10.0.1.11:40312 > 10.0.2.21:5432'.") var connection: String
         @Option(help: "Its tenant, if there are several.", completion: .tenants) var tenant: String?
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             let answer: HostsAnswer<String> = try await client.value(
