@@ -104,12 +104,13 @@ sends acme/web/vm1 203.0.113.22 7 5
 shows 'outside  *acme/db/sql1  *udp 7 ' as acme observe --dropped
 shows 'dropped outside the tenant' as acme describe port vm1
 shows 'leaves the tenant' as acme trace vm1 203.0.113.22
-for question in observe "observe --top" "describe port vm1" "describe port sql1" rules reach "history --all" "trace vm1 203.0.113.22" "get routes" "get vips" "get leases"; do
+for question in observe "observe --top" "describe port vm1" "describe port sql1" rules reach "history --all" "trace vm1 203.0.113.22" "get routes" "get vips" "get leases" \
+    "get workloads -o wide" "describe security-group db"; do
     read -ra words <<<"$question"
     lacks 'veiled\|172\.29\.' as acme "${words[@]}" --json || fail "$question shows another tenant"
     quietly as viewer "${words[@]}" || fail "a viewer can't ask $question"
 done
-for question in "describe port veiled/in/box" "trace box 10.0.1.11" "trace vm1 box" "capture box -c 1" "reach --to box" "get routes --tenant veiled" datapath; do
+for question in "describe port veiled/in/box" "trace box 10.0.1.11" "trace vm1 box" "capture box -c 1" "reach --to box" "get routes --tenant veiled" "get port box" datapath; do
     read -ra words <<<"$question"
     ! quietly as acme "${words[@]}" || fail "a tenant may ask $question"
 done

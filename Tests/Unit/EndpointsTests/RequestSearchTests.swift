@@ -62,6 +62,7 @@ import Wire
             "reach", "reach?from=veiled-vm", "reach?to=veiled-beta/veiled-web", "reach?tenant=veiled-beta",
             "history?limit=1", "history?name=veiled-vm", "map", "map?tenant=veiled-beta", "search?limit=1000",
             "search?text=veiled-vm", "search?device=veiled-beta/veiled-web", "workloads", "workloads?host=h1",
+            "workloads?group=open",
             "workloads?tenant=veiled-beta", "workloads?device=veiled-beta/veiled-web", "workloads?device=veiled-web",
         ]
         let undos = [site.topology.revision, site.replica.state.version(of: .host("h1"))?.created ?? 0].map {
