@@ -42,6 +42,9 @@ function setAttribute(element, name, value) {
     if (name === "style") {
         // The content security policy forbids the attribute.
         element.style.cssText = String(value ?? "");
+    } else if (name === "value" && element instanceof HTMLOptionElement) {
+        // Without the attribute, an option with an empty value would report its text.
+        element.setAttribute(name, String(value));
     } else if (name.startsWith("on") || ["value", "checked", "selected"].includes(name)) {
         if (Reflect.get(element, name) !== value) Reflect.set(element, name, value ?? "");
     } else if (value === undefined || value === false) {
