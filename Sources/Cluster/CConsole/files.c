@@ -61,11 +61,38 @@ static const struct {
     BEGIN("edit/editor.js")
 #embed "Page/edit/editor.js"
     END
+    BEGIN("edit/highlight.js")
+#embed "Page/edit/highlight.js"
+    END
     BEGIN("edit/merge.js")
 #embed "Page/edit/merge.js"
     END
     BEGIN("edit/view.js")
 #embed "Page/edit/view.js"
+    END
+    BEGIN("forms/allow.js")
+#embed "Page/forms/allow.js"
+    END
+    BEGIN("forms/credentials.js")
+#embed "Page/forms/credentials.js"
+    END
+    BEGIN("forms/dialog.js")
+#embed "Page/forms/dialog.js"
+    END
+    BEGIN("forms/inputs.js")
+#embed "Page/forms/inputs.js"
+    END
+    BEGIN("forms/network.js")
+#embed "Page/forms/network.js"
+    END
+    BEGIN("forms/publish.js")
+#embed "Page/forms/publish.js"
+    END
+    BEGIN("forms/review.js")
+#embed "Page/forms/review.js"
+    END
+    BEGIN("forms/rule.js")
+#embed "Page/forms/rule.js"
     END
     BEGIN("icon.svg")
 #embed "Page/icon.svg"
@@ -76,6 +103,9 @@ static const struct {
     BEGIN("main.js")
 #embed "Page/main.js"
     END
+    BEGIN("map/activity.js")
+#embed "Page/map/activity.js"
+    END
     BEGIN("map/journey.js")
 #embed "Page/map/journey.js"
     END
@@ -84,6 +114,9 @@ static const struct {
     END
     BEGIN("map/picture.js")
 #embed "Page/map/picture.js"
+    END
+    BEGIN("map/services.js")
+#embed "Page/map/services.js"
     END
     BEGIN("map/trace.js")
 #embed "Page/map/trace.js"
@@ -109,6 +142,9 @@ static const struct {
     BEGIN("parts/links.js")
 #embed "Page/parts/links.js"
     END
+    BEGIN("parts/listing.js")
+#embed "Page/parts/listing.js"
+    END
     BEGIN("parts/openings.js")
 #embed "Page/parts/openings.js"
     END
@@ -121,6 +157,12 @@ static const struct {
     BEGIN("parts/ports.js")
 #embed "Page/parts/ports.js"
     END
+    BEGIN("parts/probe.js")
+#embed "Page/parts/probe.js"
+    END
+    BEGIN("parts/published.js")
+#embed "Page/parts/published.js"
+    END
     BEGIN("parts/virtuals.js")
 #embed "Page/parts/virtuals.js"
     END
@@ -129,6 +171,9 @@ static const struct {
     END
     BEGIN("styles/editor.css")
 #embed "Page/styles/editor.css"
+    END
+    BEGIN("styles/forms.css")
+#embed "Page/styles/forms.css"
     END
     BEGIN("styles/frame.css")
 #embed "Page/styles/frame.css"
@@ -141,6 +186,9 @@ static const struct {
     END
     BEGIN("views/frame.js")
 #embed "Page/views/frame.js"
+    END
+    BEGIN("views/groups.js")
+#embed "Page/views/groups.js"
     END
     BEGIN("views/history.js")
 #embed "Page/views/history.js"
@@ -162,6 +210,9 @@ static const struct {
     END
     BEGIN("views/welcome.js")
 #embed "Page/views/welcome.js"
+    END
+    BEGIN("views/workloads.js")
+#embed "Page/views/workloads.js"
     END
 };
 

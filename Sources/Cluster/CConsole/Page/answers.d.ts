@@ -23,7 +23,27 @@ type Cluster = {
     failureTolerance: number;
     nodes: { name: string; role: string; isLeader: boolean; version: string }[];
 };
+type Published = {
+    owner: string;
+    hosts: string[];
+    address?: string;
+    protocol: string;
+    ports: string;
+    targets: string;
+    workload?: string;
+    pool?: string;
+};
+type Workload = {
+    port: string;
+    host?: string;
+    interface?: string;
+    state: string;
+    mac?: string;
+    addresses: string[];
+    groups: string[];
+};
 type Virtual = {
+    router: string;
     address: string;
     protocol: string;
     ports: string[];
@@ -45,8 +65,24 @@ type Device = {
     groups: string[];
     states: { state: string; count: number }[];
     machines: SearchRow[];
+    /** Added by the page. */
+    services?: Service[];
 };
-type Trace = { steps: string[][]; verdict: string; next: Trace[] };
+/** A published port or VIP. Its server is a workload if it has `targets`, and otherwise a pool. */
+type Service = { ports: string; at: string; server: string; targets?: string; pool?: Virtual };
+/** The fields of the trace form. */
+type Probe = { from?: string; to?: string; service?: string; source?: string };
+type Denial = {
+    list: "in" | "out" | "rules";
+    objects: string[];
+    rule: string;
+    protocol: string;
+    source: string;
+    destination: string;
+    port?: number;
+    icmpType?: number;
+};
+type Trace = { steps: string[][]; verdict: string; next: Trace[]; denial?: Denial };
 type Packets = {
     host?: string;
     from?: string;
@@ -88,8 +124,19 @@ type Plan = {
     items: PlanItem[];
     revision: number;
     note?: string;
+    disconnects?: string[];
+    isProtected?: boolean;
     impact?: { opens: Opening[]; closes: Opening[]; gaps: string[] };
     breaches?: { expectation: string; evidence: string; isCertain: boolean }[];
+};
+type Edit = {
+    action: "create" | "add";
+    kind: string;
+    name: string;
+    fields?: object;
+    list?: string;
+    items?: object[];
+    before?: string;
 };
 type Change = {
     revision: number;
@@ -125,6 +172,7 @@ type Stored = {
     inbound?: string;
     outbound?: string;
     subnets?: string[];
+    outside?: string;
     mtu?: number;
     in?: Rule[];
     out?: Rule[];
@@ -143,7 +191,8 @@ type Answers = {
     vips: Table<Virtual>;
     routes: Table<RouteRow>;
     traffic: Series;
-    bridges: { items: Stored[] };
+    published: Table<Published>;
+    workloads: Table<Workload>;
     tenants: { items: { name: string }[] };
     map: { devices: Device[]; count: number };
     search: Table<SearchRow>;
@@ -155,6 +204,7 @@ type Answers = {
     history: Change[];
 };
 type Answer<Path> = Path extends keyof Answers ? Answers[Path]
+    : Path extends Collection ? { items: Stored[] }
     : Path extends `pools/${string}/members` ? MemberStatus[]
     : Path extends `history/${number}/undo` ? Plan
     : Stored;

@@ -45,6 +45,18 @@ export async function request(method, path, query = {}, { body, headers, seconds
 }
 
 /**
+ * @param {string} path
+ * @param {object} body
+ * @param {Query} query
+ */
+export function postJSON(path, body, query = {}) {
+    return request("POST", path, query, {
+        body: JSON.stringify(body),
+        headers: { "Content-Type": "application/json" },
+    });
+}
+
+/**
  * Changes fields of an object, unless it was changed since it was read.
  * @param {Collection} collection
  * @param {Stored} object

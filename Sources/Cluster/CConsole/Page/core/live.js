@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Keeps the answers that the page shows up to date, and forgets all others.
-import { Failure, request } from "./api.js";
+import { Failure, postJSON, request } from "./api.js";
 import { redraw } from "./redraw.js";
 import { queryText } from "./route.js";
 import { session } from "./session.js";
@@ -85,8 +85,25 @@ const subscriptions = new Map();
  * @returns {Reading<Answer<Path>>}
  */
 export function live(path, query = {}, seconds = Infinity) {
-    const name = path + queryText(query);
     const ask = () => request(query.dryRun ? "POST" : "GET", path, query, { seconds: 20 });
+    return subscribe(path + queryText(query), ask, seconds);
+}
+
+/**
+ * The plan of some edits, repeated after each change of the topology.
+ * @param {Edit[]} edits
+ * @returns {Reading<Plan>}
+ */
+export function livePlan(edits) {
+    return subscribe(JSON.stringify(edits), () => postJSON("edits", { edits }, { dryRun: true }), Infinity);
+}
+
+/**
+ * @param {string} name
+ * @param {() => ReturnType<typeof request>} ask
+ * @param {number} seconds
+ */
+function subscribe(name, ask, seconds) {
     const subscription = subscriptions.get(name) ?? new Subscription(ask, seconds);
     subscription.isShown = true;
     subscriptions.set(name, subscription);

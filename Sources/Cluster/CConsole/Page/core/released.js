@@ -42,6 +42,14 @@ export function parseRuleName(text) {
     return { list, name, rest };
 }
 
+/**
+ * Whether a new rule can allow what this rule drops. Nothing overrides a security group's check for invalid packets.
+ * @param {string} text such as `chain acme/edge, rule 2: drop`
+ */
+export function isOverridable(text) {
+    return /^chain |^group .*: drop, no group lets it (in|out)$/.test(text);
+}
+
 /** @param {Change} change */
 export function isByNode({ who }) {
     return who.startsWith("node ");

@@ -18,6 +18,10 @@ export function mayWrite() {
     return session.current?.role !== "viewer";
 }
 
+export function isOperator() {
+    return session.current?.role === "operator";
+}
+
 /** The tenant that the key is limited to. */
 export function ownTenant() {
     return session.current?.role.split("tenant:")[1];

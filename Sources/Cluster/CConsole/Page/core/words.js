@@ -44,6 +44,11 @@ export function tenantOf(name) {
     return name.split("/")[0];
 }
 
+/** @param {string} name */
+export function withoutTenant(name) {
+    return name.slice(name.indexOf("/") + 1);
+}
+
 /** @param {string} name of a device or port */
 export function deviceOf(name) {
     return name.split("/", 2).join("/");
@@ -54,5 +59,5 @@ export function deviceOf(name) {
  * @param {string} word
  */
 export function quoted(word) {
-    return /^[\w./:=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+    return /^[\w.,/:=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

@@ -5,6 +5,7 @@ import { lastPart, number } from "../core/words.js";
 import { command, facts, hint, loaded, section, small, state, table } from "../parts/basics.js";
 import { afterTyping, field } from "../parts/controls.js";
 import { objectLink } from "../parts/links.js";
+import { publishedPorts } from "../parts/published.js";
 import { virtuals } from "../parts/virtuals.js";
 
 const MOST_ROWS = 100;
@@ -39,6 +40,7 @@ function ports(device) {
 export function bridgeSummary({ name, subnets, mtu, enabled }) {
     return [
         facts({ State: !enabled && state("disabled"), Subnets: subnets?.join(", "), MTU: mtu }),
+        publishedPorts(name),
         ports(name),
         command("get", "ports", "--device", name),
     ];
@@ -61,6 +63,7 @@ export function routerSummary({ name, floating }) {
     return [
         loaded(live("routes", { device: name }, 5), routeTable),
         command("get", "routes", name),
+        publishedPorts(name),
         pools && pools.count > 0 && section("Virtual addresses", virtuals(pools)),
         floating &&
         section(

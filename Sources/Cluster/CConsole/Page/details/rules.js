@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The rules that apply to an object, with the packets that matched them.
+import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { parseSecurityRule } from "../core/released.js";
 import { deviceOf, number, tenantOf, time } from "../core/words.js";
+import { ruleButton } from "../forms/rule.js";
 import { hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
 
@@ -79,6 +81,7 @@ function ruleList(kind, name) {
             live(`${kind}s/${name}`, { stale: true }),
             (holder) => withHits(`${list} ${name}`, (hits) => show(holder, hits)),
         ),
+        list === "group" && h("div.buttons", {}, ruleButton(name)),
         last && hint(`Last changed by ${last.who}, ${time(last.time)}.`),
     ];
 }

@@ -2,7 +2,10 @@
 // A text area with line numbers, and marks at the lines with mistakes.
 import { h } from "../core/dom.js";
 import { withValue } from "../parts/controls.js";
+import { highlight } from "./highlight.js";
 
+/** Longer manifests have no colors, so that typing stays fast. Characters. */
+const MOST_HIGHLIGHTED = 30_000;
 /** Pixels; editor.css has the same. */
 const LINE_HEIGHT = 20;
 
@@ -10,10 +13,11 @@ function area() {
     return /** @type {HTMLTextAreaElement} */ (document.getElementById("manifest"));
 }
 
-/** Numbers and marks lie behind the text, and move with it. */
+/** Numbers, marks and the colored text lie behind the text area, and move with it. */
 function onscroll() {
     const backdrop = /** @type {HTMLElement} */ (area().previousElementSibling);
     backdrop.style.transform = `translateY(${-area().scrollTop}px)`;
+    backdrop.style.setProperty("--scroll", `${-area().scrollLeft}px`);
 }
 
 /**
@@ -45,11 +49,12 @@ export function showLine(line) {
 export function editor(text, marked, readonly, take) {
     const numbers = text.split("\n").map((_, place) => place + 1).join("\n");
     const marks = marked.map((line) => h("div.mark", { style: `top: ${(line - 1) * LINE_HEIGHT}px` }, "✕"));
+    const colored = text.length <= MOST_HIGHLIGHTED && h("div.colored", {}, h("div", {}, highlight(text)));
     const plain = { wrap: "off", spellcheck: "false", autocapitalize: "off" };
     return h(
         "div.editor",
         {},
-        h("div.backdrop", { "aria-hidden": "true" }, h("div.numbers", {}, numbers), marks),
+        h("div.backdrop", { "aria-hidden": "true" }, h("div.numbers", {}, numbers), marks, colored),
         h("textarea", {
             id: "manifest",
             "aria-label": "Manifest",

@@ -3,11 +3,11 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { address, go, route } from "../core/route.js";
-import { chosenTenant, session } from "../core/session.js";
+import { chosenTenant, isOperator, session } from "../core/session.js";
 import { tenantOf } from "../core/words.js";
 import { callout, command, explanation, hint, loaded, section, small } from "../parts/basics.js";
 import { action, button } from "../parts/controls.js";
-import { breaksExpectations, commit, effects } from "../parts/plan.js";
+import { breaksExpectations, commit, effects, needsDisconnect } from "../parts/plan.js";
 import { Draft } from "./draft.js";
 import { editor, showLine } from "./editor.js";
 import { differences } from "./merge.js";
@@ -33,7 +33,7 @@ addEventListener("beforeunload", (event) => {
 });
 
 function example(tenant = "my-team") {
-    const outside = session.current?.role === "operator" ? "outside: hosts" : "# ask an operator for it";
+    const outside = isOperator() ? "outside: hosts" : "# ask an operator for it";
     return `tenants:
   ${tenant}:
     bridges:
@@ -100,7 +100,8 @@ function review(draft, finish) {
     }
     if (!plan) return h("p.hint.loading", {}, "Checking…");
     if (!plan.items.length) return hint("This changes nothing.");
-    const force = breaksExpectations(plan);
+    const label = (needsDisconnect(plan) ? "Disconnect and apply" : "Apply") +
+        (breaksExpectations(plan) ? " anyway" : "");
     async function apply() {
         draft.isApplying = true;
         const { revision, items } = await commit(plan, (query) => draft.send(query)).finally(() =>
@@ -112,7 +113,7 @@ function review(draft, finish) {
         }
         return `Applied as revision ${revision}. History can undo it.`;
     }
-    return [effects(plan), h("div.buttons", {}, action(force ? "Apply anyway" : "Apply", apply, true))];
+    return [effects(plan), h("div.buttons", {}, action(label, apply, true))];
 }
 
 /** @param {string} [tenant] */

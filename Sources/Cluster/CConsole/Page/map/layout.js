@@ -10,8 +10,10 @@
 /** Pixels; map.css has the same heights. */
 export const GUTTER = 20;
 export const GAP = 44;
-const HEIGHTS = { beyond: 32, device: 56, machine: 44 };
-const WIDTHS = { least: 150, usual: 210, most: 240 };
+const HEIGHTS = { beyond: 32, device: 56, machine: 44, service: 40 };
+const WIDTHS = { least: 150, usual: 210 };
+/** Rows for published ports and VIPs in one box. */
+export const MOST_SERVICES = 4;
 /** The name of the box for all that isn't the cluster. Those of devices have a slash. */
 export const OUTSIDE = "outside";
 
@@ -19,7 +21,7 @@ export const OUTSIDE = "outside";
 export function grid(pixels) {
     const fewest = pixels >= 2 * (WIDTHS.least + GUTTER) ? 2 : 1;
     const columns = Math.max(fewest, Math.floor(pixels / (WIDTHS.usual + GUTTER)));
-    return { columns, width: Math.min(WIDTHS.most, Math.floor(pixels / columns) - GUTTER) };
+    return { columns, width: Math.min(WIDTHS.usual, Math.floor(pixels / columns) - GUTTER) };
 }
 
 /**
@@ -83,10 +85,11 @@ function seatAll(devices, { columns, slots: [beyondSlots, routerSlots, bridgeSlo
 }
 
 /** @param {Device} [device] */
-function heightOf(device) {
+export function heightOf(device) {
     if (!device) return HEIGHTS.beyond;
+    const head = HEIGHTS.device + HEIGHTS.service * Math.min(MOST_SERVICES, device.services?.length ?? 0);
     // Two lines at least: many machines are one, with the chosen one below.
-    return HEIGHTS.device + (device.kind === "router" ? 0 : HEIGHTS.machine * Math.max(2, device.machines.length));
+    return head + (device.kind === "router" ? 0 : HEIGHTS.machine * Math.max(2, device.machines.length));
 }
 
 /**
@@ -116,5 +119,5 @@ export function layOut(devices, width, memory) {
             row += 1;
         });
     });
-    return { boxes, height: y - GAP / 2 };
+    return { boxes, right: Math.max(...boxes.map(({ x }) => x)) + width + GUTTER, height: y - GAP / 2 };
 }

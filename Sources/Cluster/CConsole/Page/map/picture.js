@@ -4,13 +4,19 @@ import { h } from "../core/dom.js";
 import { counted, deviceOf, lastPart, number } from "../core/words.js";
 import { small, state } from "../parts/basics.js";
 import { objectAddress, objectLink } from "../parts/links.js";
+import { activityMark } from "./activity.js";
 import { crosses } from "./journey.js";
 import { layOut, OUTSIDE } from "./layout.js";
+import { serviceRows } from "./services.js";
 import { wires } from "./wires.js";
 
 /**
- * The object that is open, the trace, and the kinds of all devices on the map.
- * @typedef {{kind?: string, name?: string, journey?: import("./journey.js").Journey, kinds: Map<string, string>}} Focus
+ * @typedef {object} Focus
+ * @property {string} [kind] of the object that is open
+ * @property {string} [name]
+ * @property {import("./journey.js").Journey} [journey]
+ * @property {Map<string, string>} kinds of all devices on the map
+ * @property {import("./activity.js").Activity} activity
  */
 
 /** @param {string[]} addresses */
@@ -25,7 +31,7 @@ function briefly(addresses) {
  * @param {Focus} focus
  * @param {{sign?: string, isStop?: boolean, note?: string}} marks
  */
-function tile(kind, name, details, { journey, ...chosen }, { sign, isStop, note }) {
+function tile(kind, name, details, { journey, activity, ...chosen }, { sign, isStop, note }) {
     const text = details.filter(Boolean).join(" · ");
     const isLit = (kind === "port" ? journey?.ports : journey?.devices)?.includes(name);
     const attributes = {
@@ -35,7 +41,8 @@ function tile(kind, name, details, { journey, ...chosen }, { sign, isStop, note 
         "aria-current": chosen.kind === kind && chosen.name === name && "true",
     };
     const label = h("strong", {}, sign ? state(sign, lastPart(name)) : lastPart(name));
-    return h("a.tile", attributes, label, h("em", {}, isStop ? "✕ dropped" : note), small(text));
+    const footer = small(h("span", {}, text), !isStop && activityMark(kind, activity.get(name)));
+    return h("a.tile", attributes, label, h("em", {}, isStop ? "✕ dropped" : note), footer);
 }
 
 /**
@@ -58,7 +65,7 @@ function machine({ name, state, addresses, groups, host }, focus) {
  */
 function machines({ name, states, machines, groups }, focus) {
     if (machines.length) return machines.map((port) => machine(port, focus));
-    if (!states.length) return h("li.none", {}, small("no machines yet"));
+    if (!states.length) return h("li.none", {}, small("no workloads yet"));
     const [worst] = states;
     const count = states.reduce((sum, one) => sum + one.count, 0);
     const crowd = h(
@@ -96,7 +103,11 @@ function deviceBox(device, focus) {
         isStop: deviceOf(stop) === name && !isAtMachine,
         note: device.isEnabled ? kind : "disabled",
     };
-    return [tile(kind, name, details, focus, marks), isBridge && h("ul.machines", {}, machines(device, focus))];
+    return [
+        tile(kind, name, details, focus, marks),
+        serviceRows(device),
+        isBridge && h("ul.machines", {}, machines(device, focus)),
+    ];
 }
 
 /**
@@ -106,7 +117,7 @@ function deviceBox(device, focus) {
  * @param {Focus} focus
  */
 export function picture(devices, width, memory, focus) {
-    const { boxes, height } = layOut(devices, width, memory);
+    const { boxes, right, height } = layOut(devices, width, memory);
     const { journey } = focus;
     /** @param {string[]} ends */
     function isLit(ends) {
@@ -133,7 +144,7 @@ export function picture(devices, width, memory, focus) {
     ];
     return h(
         "div.picture",
-        { style: `height: ${height}px` },
+        { style: `width: ${right}px; height: ${height}px` },
         h("svg", { "aria-hidden": "true" }, lines),
         boxes.map(({ name, device, x, y }) =>
             h(

@@ -6,25 +6,17 @@ import { parseRuleName } from "../core/released.js";
 import { address, go, route, varied } from "../core/route.js";
 import { mayWrite } from "../core/session.js";
 import { deviceOf, tenantOf } from "../core/words.js";
+import { allowTraced } from "../forms/allow.js";
 import { callout, command, hint, loaded, small } from "../parts/basics.js";
 import { field, form } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
 import { portField } from "../parts/ports.js";
+import { liveTrace, packetText, SERVICE } from "../parts/probe.js";
 import { journeyOf } from "./journey.js";
-
-const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5}))\s*`;
-
-/** The packet of the address, in the words of `selvage trace`. */
-function packet() {
-    const { to = "", service = "", source } = route().query;
-    const [, protocol = "tcp", port] = new RegExp(SERVICE).exec(service) ?? [];
-    const target = port ? `${protocol.toLowerCase()} to ${to.includes(":") ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
-    return source ? `${target} from ${source}` : target;
-}
 
 export function currentTrace() {
     const { from, to } = route().query;
-    return from && to ? live("node/trace", { port: from, packet: packet(), flow: "false" }, 3) : undefined;
+    return from && to ? liveTrace(route().query) : undefined;
 }
 
 /** @param {import("./journey.js").Journey} journey */
@@ -72,7 +64,12 @@ function outcome(journey) {
         h("strong", {}, "Dropped at ", objectLink("port", stop)),
         h("p", {}, rule ? ruleLink(rule) : plainly(verdict)),
         holder && mayWrite() &&
-            h("p", {}, h("a", { href: address("edit", { tenant: tenantOf(holder) }) }, "Edit the rules")),
+            h(
+                "div.buttons",
+                {},
+                allowTraced(journey, route().query),
+                h("a", { href: address("edit", { tenant: tenantOf(holder) }) }, "Edit the rules"),
+            ),
     );
 }
 
@@ -83,7 +80,7 @@ function story(trace) {
     return [
         outcome(journey),
         h("details", {}, h("summary", {}, `All ${steps.length} steps`), h("ol.steps", {}, steps)),
-        command("trace", route().query.from, packet()),
+        command("trace", route().query.from, packetText(route().query)),
     ];
 }
 
@@ -94,8 +91,8 @@ export function tracePanel() {
         h("h2.title", {}, "Does a packet get through?"),
         form(
             (values) => go(address("map", values)),
-            portField("From", { name: "from", value: from, placeholder: "machine, uplink or outside" }),
-            portField("To", { name: "to", value: to, placeholder: "machine, host or address" }),
+            portField("From", { name: "from", value: from, placeholder: "port, or outside" }),
+            portField("To", { name: "to", value: to, placeholder: "port, host or address" }),
             field("Service", {
                 name: "service",
                 value: service,

@@ -3,15 +3,20 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { route } from "../core/route.js";
-import { chosenTenant } from "../core/session.js";
+import { chosenTenant, mayWrite } from "../core/session.js";
 import { number, tenantOf } from "../core/words.js";
 import { details } from "../details/panel.js";
+import { networkButton } from "../forms/network.js";
+import { publishButton } from "../forms/publish.js";
+import { ruleButton } from "../forms/rule.js";
 import { callout, command, loaded } from "../parts/basics.js";
 import { hasDetails } from "../parts/links.js";
 import { welcome } from "../views/welcome.js";
+import { liveActivity } from "./activity.js";
 import { journeyOf } from "./journey.js";
 import { grid, GUTTER, newMemory } from "./layout.js";
 import { picture } from "./picture.js";
+import { withServices } from "./services.js";
 import { currentTrace, tracePanel } from "./trace.js";
 
 /** Pixels; map.css has the same. */
@@ -48,6 +53,7 @@ function tenants({ devices, count }) {
         kind,
         name,
         journey: trace && journeyOf(trace),
+        activity: liveActivity(),
         kinds: new Map(devices.map((device) => [device.name, device.kind])),
     };
     // The document's own width would change with its scroll bar.
@@ -58,14 +64,32 @@ function tenants({ devices, count }) {
     }));
     reveal(focus);
     return [
+        mayWrite() && h("div.toolbar", {}, networkButton(), ruleButton(), publishButton()),
         count > devices.length &&
         callout("warn", `${number(count - devices.length)} more devices aren't drawn. Choose a tenant, or search.`),
-        [...memories].map(([tenant, memory]) => {
-            const own = devices.filter((device) => tenantOf(device.name) === tenant);
-            return h("section.tenant", {}, h("h2", {}, tenant), picture(own, width, memory, focus));
-        }),
+        h(
+            "div.tenants",
+            {},
+            [...memories].map(([tenant, memory]) => {
+                const own = devices.filter((device) => tenantOf(device.name) === tenant);
+                return h("section.tenant", {}, h("h2", {}, tenant), picture(own, width, memory, focus));
+            }),
+        ),
         command("topology"),
     ];
+}
+
+function canvas() {
+    const query = { tenant: chosenTenant() };
+    const [published, virtuals] = [live("published", query), live("vips", query, 3)];
+    return loaded(
+        live("map", query, 3),
+        ({ devices, count }) =>
+            tenants({
+                devices: withServices(devices, published.value?.items ?? [], virtuals.value?.items ?? []),
+                count,
+            }),
+    );
 }
 
 export function map() {
@@ -76,6 +100,6 @@ export function map() {
             { key: kind + name, tabindex: -1 },
             hasDetails(kind, name) ? details(kind, name) : tracePanel(),
         ),
-        h("div.canvas", {}, loaded(live("map", { tenant: chosenTenant() }, 3), tenants)),
+        h("div.canvas", {}, canvas()),
     ];
 }

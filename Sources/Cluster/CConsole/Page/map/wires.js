@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Routes the links between boxes through the gaps of the grid, so that none crosses a box. Pure.
-import { GAP, GUTTER, neighbors } from "./layout.js";
+import { GAP, GUTTER, heightOf, neighbors } from "./layout.js";
 
 /** @typedef {import("./layout.js").Box} Box */
 
@@ -24,7 +24,7 @@ function path(from, to, width, lane, shift) {
     if (from.device?.kind === "bridge") return `M${from.x} ${from.y + GUTTER}${gutter}${arrival}`;
     const bottom = from.y + from.height;
     const detour = to.row > from.row + 1 ? `V${bottom + GAP / 2 + 7 * lane}${gutter}` : "";
-    return `M${from.x + middle} ${bottom}${detour}${arrival}`;
+    return `M${from.x + middle} ${from.y + heightOf(from.device)}${detour}${arrival}`;
 }
 
 /**

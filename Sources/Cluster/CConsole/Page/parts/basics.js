@@ -63,10 +63,11 @@ export function command(...words) {
  * @param {string[]} titles
  * @param {Content[][]} rows
  * @param {string} none stands in place of an empty table
+ * @param {(title: string) => Content} heading
  */
-export function table(titles, rows, none = "None.") {
+export function table(titles, rows, none = "None.", heading = (title) => h("th", {}, title)) {
     if (!rows.length) return hint(none);
-    const head = h("tr", {}, titles.map((title) => h("th", {}, title)));
+    const head = h("tr", {}, titles.map(heading));
     const body = rows.map((row) =>
         h("tr", {}, row.map((cell, place) => h("td", { "data-title": titles[place] }, h("div", {}, cell))))
     );

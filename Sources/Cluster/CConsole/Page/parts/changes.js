@@ -6,7 +6,7 @@ import { live } from "../core/live.js";
 import { isByNode } from "../core/released.js";
 import { go, route, varied } from "../core/route.js";
 import { mayWrite } from "../core/session.js";
-import { time } from "../core/words.js";
+import { counted, time } from "../core/words.js";
 import { callout, command, hint, loaded, small } from "./basics.js";
 import { action, button } from "./controls.js";
 import { breaksExpectations, changedObjects, commit, effects } from "./plan.js";
@@ -56,17 +56,24 @@ function entry(change) {
     const events = items.filter((item) => item.action === "event");
     const isOfTopology = events.length < items.length && events.every((event) => event.kind === "revision");
     const canUndo = mayWrite() && isOfTopology && !change.isAutomatic && !isByNode(change);
-    const author = h(
-        "div",
+    const [first] = items;
+    const summary = h(
+        "summary",
         {},
-        h("strong", {}, who),
-        small([`revision ${revision}`, time(change.time), origin].filter(Boolean).join(" · ")),
+        h("strong", {}, first && [first.action !== "event" && `${first.action} `, `${first.kind} ${first.name}`]),
+        first?.action === "event" && ` ${first.changes[0] ?? ""}`,
+        change.count > 1 && ` and ${counted(change.count - 1, "more change")}`,
+        small([who, `revision ${revision}`, time(change.time), origin].filter(Boolean).join(" · ")),
     );
     return h(
         "li.stack",
         { key: revision },
-        h("div.spread", {}, author, canUndo && button("Undo…", () => go(varied({ undo: revision })))),
-        changedObjects(items, change.count),
+        h(
+            "div.spread.entry",
+            {},
+            h("details", {}, summary, changedObjects(items, change.count)),
+            canUndo && button("Undo…", () => go(varied({ undo: revision }))),
+        ),
         change.confirmSeconds && trial(change),
         canUndo && route().query.undo === String(revision) && undoPlan(revision),
     );

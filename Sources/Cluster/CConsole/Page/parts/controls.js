@@ -26,12 +26,16 @@ function report(next) {
     redraw();
 }
 
+export function dismissNotice() {
+    report(undefined);
+}
+
 /** The outcome of the last action. */
 export function notice() {
     if (!(outcome instanceof Failure)) return h("div.notice", { role: "status" }, outcome && callout("good", outcome));
     const doubt = outcome.type === "no-node" &&
         callout("warn", "If that was a change, it may have been made: see History.");
-    return h("div.notice", { role: "status" }, explanation(outcome), doubt, button("Dismiss", () => report(undefined)));
+    return h("div.notice", { role: "status" }, explanation(outcome), doubt, button("Dismiss", dismissNotice));
 }
 
 /**

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The effects of a change.
 import { h } from "../core/dom.js";
-import { number } from "../core/words.js";
+import { counted, number } from "../core/words.js";
 import { callout, hint, section, small } from "./basics.js";
 import { objectLink } from "./links.js";
 import { incomplete, openings } from "./openings.js";
@@ -41,20 +41,45 @@ export function breaksExpectations(plan) {
     return plan.breaches?.some((breach) => breach.isCertain) ?? false;
 }
 
+/** @param {Plan} plan */
+export function needsDisconnect({ isProtected, disconnects = [] }) {
+    return Boolean(isProtected) && disconnects.length > 0;
+}
+
 /**
- * Makes a change. It overrides only the expectations that the user has seen break.
+ * Makes a change. It overrides only the broken expectations and the disconnections that the user has seen.
  * @param {Plan | undefined} shown
  * @param {(query: Query) => Promise<Plan>} send
  */
 export async function commit(shown, send) {
-    if (!shown || !breaksExpectations(shown)) return send({});
+    if (!shown || !(breaksExpectations(shown) || needsDisconnect(shown))) return send({});
     const seen = shown.breaches?.map((breach) => breach.expectation);
-    const { breaches = [] } = await send({ dryRun: true });
-    return send({ force: breaches.every((breach) => seen?.includes(breach.expectation)) });
+    const seenPorts = new Set(shown.disconnects);
+    const { breaches = [], disconnects = [] } = await send({ dryRun: true });
+    return send({
+        force: breaksExpectations(shown) && breaches.every((breach) => seen?.includes(breach.expectation)),
+        allowDisconnect: needsDisconnect(shown) && disconnects.every((port) => seenPorts.has(port)),
+    });
 }
 
 /** @param {Plan} plan */
-export function effects({ items, impact, breaches, note }) {
+function disconnections({ disconnects = [], isProtected }) {
+    const more = disconnects.length - MOST_ITEMS;
+    return disconnects.length > 0 && callout(
+        isProtected ? "bad" : "warn",
+        h(
+            "strong",
+            {},
+            `Disconnects ${counted(disconnects.length, "workload")}`,
+            isProtected && " of a protected tenant",
+        ),
+        small(disconnects.slice(0, MOST_ITEMS).join(", "), more > 0 && ` and ${number(more)} more`),
+    );
+}
+
+/** @param {Plan} plan */
+export function effects(plan) {
+    const { items, impact, breaches, note } = plan;
     return h(
         "div.stack",
         {},
@@ -65,6 +90,7 @@ export function effects({ items, impact, breaches, note }) {
                 small(evidence),
             )
         ),
+        disconnections(plan),
         note && callout("warn", note),
         section("Changes", changedObjects(items)),
         impact &&

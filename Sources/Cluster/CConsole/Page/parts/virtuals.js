@@ -15,6 +15,11 @@ function share(virtual) {
     return serving(virtual) / Math.max(1, virtual.members.length);
 }
 
+/** @param {Virtual} virtual */
+export function poolHealth(virtual) {
+    return state(["down", "up"][share(virtual)] ?? "partly", `${serving(virtual)} of ${virtual.members.length} up`);
+}
+
 /**
  * The weakest first.
  * @param {Table<Virtual>} all
@@ -23,7 +28,7 @@ export function virtuals({ items, count }) {
     const rows = [...items].sort((a, b) => share(a) - share(b)).slice(0, MOST_ROWS).map((one) => [
         objectLink("pool", one.pool),
         `${one.address} ${one.protocol} ${one.ports.join(", ")}`,
-        state(["down", "up"][share(one)] ?? "partly", `${serving(one)} of ${one.members.length} serve`),
+        poolHealth(one),
     ]);
     return [
         table(["Pool", "Address", "Members"], rows),

@@ -7,18 +7,23 @@ import { address, go, route, varied } from "../core/route.js";
 import { chosenTenant, mayWrite, ownTenant, session } from "../core/session.js";
 import { time } from "../core/words.js";
 import { edit } from "../edit/view.js";
+import { dialog } from "../forms/dialog.js";
 import { map } from "../map/view.js";
 import { callout } from "../parts/basics.js";
 import { button, notice, tabs, withValue } from "../parts/controls.js";
+import { groups } from "./groups.js";
 import { history } from "./history.js";
 import { overview } from "./overview.js";
 import { search, searchField } from "./search.js";
 import { themeButton } from "./theme.js";
 import { traffic } from "./traffic.js";
+import { workloads } from "./workloads.js";
 
 const VIEWS = [
     { name: "overview", title: "Overview", show: overview },
     { name: "map", title: "Map", show: map },
+    { name: "workloads", title: "Workloads", show: workloads },
+    { name: "groups", title: "Groups", show: groups },
     { name: "traffic", title: "Traffic", show: traffic },
     { name: "history", title: "History", show: history },
     { name: "edit", title: "Edit", show: edit },
@@ -56,7 +61,8 @@ function banner({ hasLeader }) {
 
 /** @param {KeyboardEvent} event */
 export function handleKey(event) {
-    if (!session.current || /** @type {Element} */ (event.target).closest("input, textarea, select, .search")) return;
+    if (!session.current || document.querySelector("dialog")) return;
+    if (/** @type {Element} */ (event.target).closest("input, textarea, select, .search")) return;
     if (event.key === "Escape") go(varied({ kind: "", name: "", tab: "", undo: "" }));
     if (event.key === "/") {
         event.preventDefault();
@@ -85,6 +91,7 @@ export function frame(current) {
             location.protocol === "https:" && button("Log out", logOut),
         ),
     );
+    const modal = dialog();
     return [
         header,
         h("div.banner", { role: "alert" }, banner(current)),
@@ -94,6 +101,7 @@ export function frame(current) {
             h("h1.unseen", {}, view.title),
             view.show(),
         ),
-        notice(),
+        modal,
+        !modal && notice(),
     ];
 }

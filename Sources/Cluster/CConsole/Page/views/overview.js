@@ -5,6 +5,7 @@ import { live } from "../core/live.js";
 import { address } from "../core/route.js";
 import { chosenTenant, ownTenant, session } from "../core/session.js";
 import { counted, number, tenantOf } from "../core/words.js";
+import { credentialButtons } from "../forms/credentials.js";
 import { callout, command, hint, loaded, section, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
 import { plots } from "../parts/plots.js";
@@ -114,7 +115,8 @@ export function overview() {
             plots(tenant),
             h("p", {}, h("a", { href: address("traffic", { show: "dropped" }) }, "See what was dropped, and why")),
         ),
-        cluster && known && section("Hosts", loaded(cluster, (answer) => hosts(answer, known.hosts))),
+        cluster && known &&
+        section("Hosts", loaded(cluster, (answer) => hosts(answer, known.hosts)), credentialButtons()),
         uplinks.length > 0 &&
         section("Uplinks", table(["Port", "Host", "Peer", "Session", "Routes"], uplinks.map(uplinkRow))),
         pools && pools.count > 0 && section("Pools", virtuals(pools)),

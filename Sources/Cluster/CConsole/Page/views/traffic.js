@@ -6,11 +6,13 @@ import { redraw } from "../core/redraw.js";
 import { address, go, route, varied } from "../core/route.js";
 import { chosenTenant, mayWrite } from "../core/session.js";
 import { counted, number, scaled, time } from "../core/words.js";
+import { allowObserved } from "../forms/allow.js";
 import { command, hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { captureButton } from "../parts/capture.js";
 import { button, field, form, tabs } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
 import { portField } from "../parts/ports.js";
+import { isOutside, probeOf } from "../parts/probe.js";
 
 const MOST_ROWS = 100;
 const NOTHING = "Nothing in the last five minutes. Packets appear here when a machine sends some.";
@@ -20,11 +22,6 @@ const NOTHING = "Nothing in the last five minutes. Packets appear here when a ma
  * @type {{value?: Answers["observe"], hash: string} | undefined}
  */
 let paused;
-
-/** @param {string} [port] a router's way out has the name of a port, but is none */
-function isOutside(port) {
-    return !port || port.endsWith("/outside");
-}
 
 /**
  * @param {string} [port]
@@ -37,18 +34,9 @@ function end(port, ip) {
 }
 
 /** @param {Packets} packets */
-function traceLink({ host, from, source, destination, protocol = "", port, verdict }) {
-    const service = protocol.startsWith("icmp")
-        ? "ping"
-        : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
-    // A connection to a published port is listed without a destination.
-    const to = isOutside(from) ? !destination && host : destination;
-    if (!from || !to || !service) return undefined;
-    return h(
-        "a",
-        { href: address("map", { from, to, service, source }) },
-        verdict === "dropped" ? "Why?" : "Trace",
-    );
+function traceLink(packets) {
+    const probe = probeOf(packets);
+    return probe && h("a", { href: address("map", probe) }, packets.verdict === "dropped" ? "Why?" : "Trace");
 }
 
 /** @param {Sighting} sighting */
@@ -60,7 +48,7 @@ function row({ what, first, last, amount }) {
         what.isSummary ? "many kinds" : [what.protocol, what.port].join(" "),
         number(amount.packets),
         [
-            h("div.verdict", {}, state(what.verdict), traceLink(what)),
+            h("div.verdict", {}, state(what.verdict), traceLink(what), allowObserved(what)),
             small(what.rule ? ruleLink(what.rule) : what.reason),
         ],
     ];

@@ -3,6 +3,7 @@
 import { h } from "../core/dom.js";
 import { address } from "../core/route.js";
 import { mayWrite } from "../core/session.js";
+import { networkButton } from "../forms/network.js";
 import { hint } from "../parts/basics.js";
 
 export function welcome() {
@@ -10,9 +11,9 @@ export function welcome() {
         "div.card.welcome.stack",
         {},
         h("h2", {}, "No networks yet"),
-        hint("A few lines describe the bridges and routers of a tenant. Its machines then appear on the map."),
+        hint("Networks and their workloads appear on the map."),
         mayWrite()
-            ? h("a.button.primary", { href: address("edit") }, "Make the first network")
+            ? h("div.buttons", {}, networkButton(), h("a.button", { href: address("edit") }, "Write a manifest"))
             : hint("An operator can add them."),
     );
 }

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+// "Allow this": proposes the narrowest rule for a dropped packet. The packet's trace says where the rule belongs, and
+// which addresses and port the packet has there.
+import { h } from "../core/dom.js";
+import { live } from "../core/live.js";
+import { isOverridable } from "../core/released.js";
+import { address, go, route } from "../core/route.js";
+import { mayWrite, ownTenant } from "../core/session.js";
+import { journeyOf } from "../map/journey.js";
+import { callout, facts, hint, loaded } from "../parts/basics.js";
+import { button } from "../parts/controls.js";
+import { isOutside, liveTrace, probeOf } from "../parts/probe.js";
+import { openDialog } from "./dialog.js";
+import { Inputs, splitList } from "./inputs.js";
+import { review } from "./review.js";
+import { remote } from "./rule.js";
+
+const TITLE = "Allow this traffic";
+
+/**
+ * @param {Inputs} inputs
+ * @param {Denial} denial
+ * @returns {import("./review.js").Proposal}
+ */
+function groupRule(inputs, { list, objects, protocol, port, icmpType }) {
+    const [end, label] = list === "in" ? ["source", "Source"] : ["destination", "Destination"];
+    const fields = [
+        inputs.choice("group", `Add an ${list}bound rule to the group`, objects),
+        inputs.text(end, `${label}: addresses, networks or a group`, { placeholder: "anyone" }),
+    ];
+    const rule = { id: inputs.get("id") || undefined, protocol, port, icmp: icmpType, ...remote(inputs.get(end)) };
+    return {
+        fields,
+        edits: [{ action: "add", kind: "security-group", name: inputs.get("group"), list, items: [rule] }],
+    };
+}
+
+/**
+ * @param {Inputs} inputs
+ * @param {Denial} denial
+ * @returns {import("./review.js").Proposal}
+ */
+function chainRule(inputs, { list, objects: [name], rule: before, protocol, port, icmpType }) {
+    const chain = live(`chains/${name}`, { stale: true }).value;
+    const [source, destination] = [inputs.get("source"), inputs.get("destination")].map((text) =>
+        text ? splitList(text) : undefined
+    );
+    const fields = [
+        inputs.text("source", "Source: addresses or networks", { placeholder: "anyone" }),
+        inputs.text("destination", "Destination: addresses or networks", { placeholder: "anyone" }),
+    ];
+    const rule = {
+        id: inputs.get("id") || undefined,
+        protocol,
+        source,
+        destination,
+        destinationPort: port,
+        icmp: icmpType,
+        // A stateful firewall accepts replies only if the request matched a rule with a state.
+        state: chain?.rules?.some(({ match }) => match?.state) ? ["new", "established"] : undefined,
+        action: "accept",
+    };
+    return { fields, edits: chain ? [{ action: "add", kind: "chain", name, list, before, items: [rule] }] : [] };
+}
+
+/**
+ * Returns the function that draws the form.
+ * @param {Denial} denial
+ * @param {Probe} probe
+ */
+function allowForm(denial, probe) {
+    const { list, objects, rule, protocol, source, destination, port } = denial;
+    const inputs = new Inputs({ source, destination });
+    const groups = `the ${list === "in" ? "receiver" : "sender"}'s security groups`;
+    const packet = facts({
+        "Dropped by": list === "rules" ? `chain ${objects[0]}, rule ${rule}` : groups,
+        "Seen as": h(
+            "div",
+            {},
+            h("strong", {}, `${protocol} ${port ?? "echo request"}`),
+            h("p", {}, `${source} → ${destination}`),
+        ),
+    });
+    return () => {
+        const { fields, edits } = (list === "rules" ? chainRule : groupRule)(inputs, denial);
+        return review(inputs, {
+            fields: [packet, fields, inputs.text("id", "Rule name", { placeholder: "optional" })],
+            edits,
+            ifNothingOpens: "This rule alone opens no connection: another filter may drop the request or its reply. " +
+                "After you apply the rule, the trace shows how far the request gets.",
+            onApplied: () => route().view !== "map" && go(address("map", probe)),
+        });
+    };
+}
+
+/**
+ * @param {import("../map/journey.js").Journey} journey
+ * @param {Probe} probe
+ */
+export function allowTraced({ denial }, probe) {
+    return denial && mayWrite() && button("Allow this", () => openDialog(TITLE, allowForm(denial, probe)));
+}
+
+/**
+ * Traces an observed drop again, and then returns its form.
+ * @param {Packets} packets
+ * @param {Probe} observed
+ */
+function retrace(packets, observed) {
+    // The log has only the name of the host that a client connected to. Tenants can't resolve it, and it means IPv4.
+    const isPublished = isOutside(packets.from);
+    const needsAddress = isPublished && (ownTenant() || packets.source?.includes(":"));
+    const inputs = new Inputs({ to: needsAddress ? "" : observed.to });
+    /** @type {(() => import("../core/dom.js").Content) | undefined} */
+    let form;
+    return () => {
+        if (form) return form();
+        const probe = { ...observed, to: inputs.get("to") };
+        const reading = probe.to && !inputs.isTyping ? liveTrace(probe) : {};
+        const journey = reading.value && journeyOf(reading.value);
+        if (journey?.denial && journey.rule === packets.rule) {
+            form = allowForm(journey.denial, probe);
+            return form();
+        }
+        const difference = [
+            callout("warn", "That rule doesn't drop a new connection like this one now."),
+            hint("The rules may have changed, a pool may pick another member, or no workload has the address."),
+            h("a", { href: address("map", probe) }, "Show the trace"),
+        ];
+        return [
+            isPublished &&
+            inputs.text("to", `Address of ${packets.host} that the client connected to`, { required: true }),
+            probe.to && loaded(reading, () => difference),
+        ];
+    };
+}
+
+/** @param {Packets} packets */
+export function allowObserved(packets) {
+    const probe = probeOf(packets);
+    const canHelp = packets.verdict === "dropped" && packets.source && isOverridable(packets.rule ?? "");
+    return probe && canHelp && mayWrite() && button("Allow this", () => openDialog(TITLE, retrace(packets, probe)));
+}

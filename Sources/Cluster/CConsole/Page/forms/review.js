@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+// A form beside the live plan of its edits.
+import { postJSON } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { livePlan } from "../core/live.js";
+import { counted } from "../core/words.js";
+import { callout, command, hint, loaded } from "../parts/basics.js";
+import { action } from "../parts/controls.js";
+import { breaksExpectations, commit, effects } from "../parts/plan.js";
+import { closeDialog } from "./dialog.js";
+
+/**
+ * @typedef {object} Proposal
+ * @property {import("../core/dom.js").Content} fields
+ * @property {Edit[]} edits none while a required field is empty
+ * @property {string} [ifNothingOpens] a warning, for edits that are meant to open connections
+ * @property {() => void} [onApplied]
+ */
+
+/** @param {Edit} edit */
+function commandOf({ action, kind, name, list, before, fields, items }) {
+    const pairs = Object.entries(fields ?? items?.[0] ?? {}).filter(([, value]) => value !== undefined);
+    return command(action, kind, name, list, pairs.map((pair) => pair.join("=")), before && ["--before", before]);
+}
+
+/**
+ * @param {import("./inputs.js").Inputs} inputs
+ * @param {Plan} plan
+ * @param {Proposal} proposal
+ */
+function outcome(inputs, plan, { edits, ifNothingOpens, onApplied }) {
+    if (!plan.items.length) return hint("This changes nothing.");
+    async function apply() {
+        inputs.applying = plan;
+        const { revision } = await commit(plan, async (query) => (await postJSON("edits", { edits }, query)).json())
+            .finally(() => inputs.applying = undefined);
+        closeDialog();
+        onApplied?.();
+        return `Applied as revision ${revision}. History can undo it.`;
+    }
+    const { impact } = plan;
+    const opensNothing = impact?.opens.length === 0 && !impact.gaps.length;
+    // The button stays in view while a long plan scrolls.
+    const summary = impact &&
+        `${counted(impact.opens.length, "path")} to open, ${impact.closes.length} to close${
+            impact.gaps.length ? " (incomplete)" : ""
+        }`;
+    return [
+        opensNothing && ifNothingOpens && callout("warn", ifNothingOpens),
+        effects(plan),
+        h(
+            "div.spread.apply",
+            {},
+            hint(summary),
+            action(breaksExpectations(plan) ? "Apply anyway" : "Apply", apply, true),
+        ),
+    ];
+}
+
+/**
+ * Apply is offered only with the plan of exactly these edits.
+ * @param {import("./inputs.js").Inputs} inputs
+ * @param {Proposal} proposal
+ */
+export function review(inputs, proposal) {
+    const { fields, edits } = proposal;
+    const { isTyping, applying } = inputs;
+    const plan = edits.length
+        ? loaded(
+            isTyping || applying ? { value: applying } : livePlan(edits),
+            (plan) => outcome(inputs, plan, proposal),
+        )
+        : hint("Fill in the form to see which connections the change opens and closes.");
+    return h(
+        "div.review",
+        {},
+        h("div.stack", { inert: Boolean(applying) }, fields, h("div", {}, edits.map(commandOf))),
+        h("div.plan", { role: "status" }, plan),
+    );
+}

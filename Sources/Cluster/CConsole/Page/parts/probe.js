@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+// The packet that a trace simulates.
+import { live } from "../core/live.js";
+
+export const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5}))\s*`;
+
+/**
+ * In the syntax of `selvage trace`.
+ * @param {Probe} probe
+ */
+export function packetText({ to = "", service = "", source }) {
+    const [, protocol = "tcp", port] = new RegExp(SERVICE).exec(service) ?? [];
+    const target = port ? `${protocol.toLowerCase()} to ${to.includes(":") ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
+    return source ? `${target} from ${source}` : target;
+}
+
+/** @param {Probe} probe */
+export function liveTrace(probe) {
+    return live("node/trace", { port: probe.from, packet: packetText(probe), flow: "false" }, 3);
+}
+
+/** @param {string} [port] a router's egress through the hosts is named like a port, but isn't one */
+export function isOutside(port) {
+    return !port || port.endsWith("/outside");
+}
+
+/**
+ * The probe for observed packets, if enough of their fields are known.
+ * @param {Packets} packets
+ * @returns {Probe | undefined}
+ */
+export function probeOf({ host, from, source, destination, protocol = "", port }) {
+    const service = protocol.startsWith("icmp")
+        ? "ping"
+        : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
+    // A connection to a published port is listed without a destination.
+    const to = isOutside(from) ? !destination && host : destination;
+    return from && to && service ? { from, to, service, source } : undefined;
+}

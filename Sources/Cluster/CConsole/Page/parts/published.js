@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+// The published ports of a router, or of the containers on a bridge.
+import { live } from "../core/live.js";
+import { lastPart, number, withoutTenant } from "../core/words.js";
+import { hint, section, table } from "./basics.js";
+import { objectLink } from "./links.js";
+
+const MOST_ROWS = 256;
+
+/** @param {Published} published */
+export function publishedAddress({ address, hosts }) {
+    return address ?? (hosts.join(", ") || "all hosts");
+}
+
+/** @param {Published} published */
+function row(published) {
+    const { protocol, ports, pool, workload = "", targets } = published;
+    const server = pool
+        ? objectLink("pool", pool, `pool ${lastPart(pool)}`)
+        : objectLink("port", workload, `${withoutTenant(workload)}:${targets}`);
+    return [`${protocol} ${ports}`, publishedAddress(published), server];
+}
+
+/** @param {string} device */
+export function publishedPorts(device) {
+    const { items, count } = live("published", { device }).value ?? { items: [], count: 0 };
+    return count > 0 && section(
+        "Published ports",
+        table(["Port", "On", "To"], items.slice(0, MOST_ROWS).map(row)),
+        count > MOST_ROWS && hint(`and ${number(count - MOST_ROWS)} more`),
+    );
+}
