@@ -10,3 +10,11 @@ from pytest import mark
 @mark.needs("namespaces", "chromium")
 def test_all_scenes():
     run(SYSTEM / "Console/run", "console", BINARY, SELVAGE_SEED=SEED)
+
+
+@mark.console
+@mark.long
+@mark.alone
+@mark.needs("namespaces", "chromium")
+def test_forms_and_tables():
+    run(SYSTEM / "Console/run", "forms", BINARY)

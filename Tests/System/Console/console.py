@@ -12,7 +12,20 @@ from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 from playwright.sync_api import expect
-from stage import EMPTY, SHOP, Stage, audit, settle, visit, wait_for
+from stage import (
+    EMPTY,
+    SHOP,
+    Stage,
+    apply,
+    audit,
+    click,
+    play,
+    rewrite,
+    settle,
+    shows,
+    visit,
+    wait_for,
+)
 
 PEERS = "- { id: peers, group: [db] }"
 OFFICE = PEERS + "\n          - { id: office, protocol: tcp, port: 5432, network: 10.0.3.0/24 }"
@@ -21,32 +34,6 @@ SQL1 = "map?kind=port&name=acme/db/sql1"
 POOL = "map?kind=pool&name=acme/www"
 TRACE = "map?from=acme/office/desk&to=sql1&service=5432"
 OBJECTS = [SQL1, POOL, "map?kind=bridge&name=acme/db", "map?kind=router&name=acme/gw", "map?kind=security-group&name=acme/db"]
-
-
-def click(page, name, role="button"):
-    page.get_by_role(role, name=name, exact=True).first.click()
-
-
-def shows(page, text, where="main"):
-    expect(page.locator(where)).to_contain_text(text)
-
-
-def new_key(name, role):
-    return lab.ask("cluster", "keys", "create", name, "--role", role)
-
-
-def log_in(name, role):
-    page = lab.page(API)
-    page.get_by_label("Key").fill(new_key(name, role))
-    page.keyboard.press("Enter")
-    shows(page, "No problems")
-    return page
-
-
-def rewrite(page, old, new):
-    area = page.get_by_label("Manifest")
-    expect(area).to_have_value(re.compile(re.escape(old)))
-    area.fill(area.input_value().replace(old, new, 1))
 
 
 def change(old, new):
@@ -60,7 +47,7 @@ def connects():
 
 def tour(page):
     """Stops at each view, and at each tab of each kind of object."""
-    for route in "overview", "traffic", "traffic?show=top", "history", "edit", TRACE:
+    for route in "overview", "workloads", "groups", "traffic", "traffic?show=top", "history", "edit", TRACE:
         visit(page, route)
         yield
     for route in OBJECTS:
@@ -105,6 +92,9 @@ def mend_and_undo(page, look):
     visit(page, "traffic?filter=desk+5432")
     shows(page, "rule office")
     click(page, "History", "link")
+    expect(page.locator(".changes").first).to_be_hidden()
+    page.locator("summary").first.click()
+    expect(page.locator(".changes").first).to_be_visible()
     expect(page.locator(".changes").first.locator("li")).to_have_text([re.compile("security-group acme/db")])
     click(page, "Undo…")
     shows(page, re.compile("Closes.*tcp 5432"))
@@ -115,9 +105,10 @@ def mend_and_undo(page, look):
 
 
 def operator():
-    page = log_in("ops", "operator")
+    page = lab.log_in(API, "ops", "operator")
+    shows(page, "No problems")
     shows(page, "2 up, not encrypted")
-    shows(page, "2 of 2 serve")
+    shows(page, "2 of 2 up")
     audit(page)
     find_drop(page)
     audit(page)
@@ -134,8 +125,26 @@ def operator():
     shows(page, "That isn't globex/build/runner1")
 
 
+def allow_this():
+    page = lab.page(LOCAL)
+    assert not connects()
+    visit(page, "traffic?show=dropped&filter=desk+5432")
+    click(page, "Allow this")
+    # The rule also opens the group's other member.
+    shows(page, re.compile("Opens.*tcp 5432.*acme/office/desk.*sql2.*ClosesNothing"), "dialog")
+    revision = apply(page)
+    shows(page, "Arrives at acme/db/sql1")
+    wait_for(connects, "the connection passes")
+    visit(page, "groups?filter=10.0.3.31")
+    click(page, "2 workloads", "link")
+    expect(page.locator("td:first-child")).to_have_text(["acme/db/sql1", "acme/db/sql2"])
+    lab.ask("undo", revision)
+    wait_for(lambda: not connects(), "the connection is dropped again")
+
+
 def tenant():
-    page = log_in("team", "tenant:acme")
+    page = lab.log_in(API, "team", "tenant:acme")
+    shows(page, "No problems")
     find_drop(page)
     mend_and_undo(page, settle)
     commands = set()
@@ -151,7 +160,7 @@ def tenant():
 
 
 def viewer():
-    page = log_in("guest", "viewer")
+    page = lab.log_in(API, "guest", "viewer")
     find_drop(page)
     for _ in tour(page):
         assert set(page.locator("main button").all_inner_texts()) <= {"Show", "Pause", "Trace"}, page.url
@@ -221,7 +230,7 @@ def markup():
         for route in f"map?from={text}&to={text}", f"map?from=desk&to={text}", f"traffic?filter={text}", f"edit?tenant={text}":
             visit(page, route)
             shows(page, "<img")
-        for route in "map", "traffic", "map?kind=bridge&name=acme/db", "edit?tenant=acme":
+        for route in "map", "workloads", "traffic", "map?kind=bridge&name=acme/db", "edit?tenant=acme":
             visit(page, route)
             for field in page.locator("input, textarea").all():
                 field.fill(MARKUP + ": 1")
@@ -263,7 +272,7 @@ def properties():
 
 
 def outage():
-    page, local = log_in("night", "operator"), lab.page(LOCAL)
+    page, local = lab.log_in(API, "night", "operator"), lab.page(LOCAL)
     visit(page, "map")
     with lab.refusals("net::", "502", "503"):
         lab.ask("lab", "kill", "h1")
@@ -287,23 +296,9 @@ def outage():
 
 def first_network():
     page = lab.page(lab.console())
-    click(page, "Make the first network", "link")
+    click(page, "Write a manifest", "link")
     click(page, "Apply")
     expect(page.locator(".tile strong")).to_have_text(["gw", "web"])
-
-
-def play(*scenes):
-    for scene in scenes:
-        if sys.argv[2:] and scene.__name__ not in sys.argv[2:]:
-            continue
-        began = time.monotonic()
-        try:
-            scene()
-        finally:
-            assert not lab.errors, lab.errors
-        for context in lab.browser.contexts:
-            context.close()
-        print(f"ok      console: {scene.__name__} ({time.monotonic() - began:.0f} s)", flush=True)
 
 
 assert set(sys.argv[2:]) <= set(globals()), "no such scene"
@@ -311,7 +306,7 @@ with Stage("test-console") as lab:
     assert "selvage console" in lab.up(SHOP)
     API, LOCAL = lab.api("h1"), lab.console()
     lab.start(lab.at("acme/db/sql1", "socat", "-u", "TCP-LISTEN:5432,fork,reuseaddr", "/dev/null"))
-    play(operator, tenant, viewer, controls, rival, markup, strangers, properties, outage)
+    play(lab, operator, allow_this, tenant, viewer, controls, rival, markup, strangers, properties, outage)
 with Stage("test-console-empty") as lab:
     lab.up(EMPTY)
-    play(first_network)
+    play(lab, first_network)

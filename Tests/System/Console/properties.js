@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Searches for inputs that break the rules of the page's pure modules. It runs in the browser.
+import { highlight } from "./console/edit/highlight.js";
 import { differences, MARKERS, merge } from "./console/edit/merge.js";
-import { layOut, newMemory } from "./console/map/layout.js";
+import { heightOf, layOut, newMemory } from "./console/map/layout.js";
 import { wires } from "./console/map/wires.js";
 
 const WIDTH = 170;
@@ -28,6 +29,12 @@ function merging(below, must) {
     );
 }
 
+function highlighting(below, must) {
+    const pieces = [..."\"'#:-{}[],/ \n\t<&é😀", "port", "true", "10.0.0.1", ": "];
+    const text = Array.from({ length: below(40) }, () => pieces[below(pieces.length)]).join("");
+    must(highlight(text).map((part) => part.children ?? part).join("") === text, "colors leave the text as it is");
+}
+
 function crosses(path, box) {
     let [x, y] = path.match(/[\d.]+/g).map(Number);
     return [...path.matchAll(/([HV])([\d.]+)/g)].some(([, axis, value]) => {
@@ -35,7 +42,7 @@ function crosses(path, box) {
         if (axis === "H") x = Number(value);
         else y = Number(value);
         return Math.max(x, fromX) > box.x && Math.min(x, fromX) < box.x + WIDTH && Math.max(y, fromY) > box.y &&
-            Math.min(y, fromY) < box.y + box.height;
+            Math.min(y, fromY) < box.y + heightOf(box.device);
     });
 }
 
@@ -47,6 +54,7 @@ function drawing(below, must) {
         links: [],
         exits: below(5) ? [] : ["up"],
         machines: Array(below(7)),
+        services: Array(below(7)),
     });
     const devices = Array.from({ length: 2 + below(25) }, (_, name) => device(name, below(3) ? "bridge" : "router"));
     for (const one of devices) {
@@ -55,12 +63,15 @@ function drawing(below, must) {
         other.links.push(one.name);
     }
     const memory = newMemory(1 + below(6));
-    const { boxes } = layOut(devices, WIDTH, memory);
+    const { boxes, right } = layOut(devices, WIDTH, memory);
+    must(boxes.every(({ x }) => x + WIDTH < right), "each box is within its tenant");
     must(new Set(boxes.map(({ x, y }) => `${x} ${y}`)).size === boxes.length, "each box has its own place");
     must(wires(boxes, WIDTH).every(({ path }) => boxes.every((box) => !crosses(path, box))), "no wire crosses a box");
     const [gone] = devices.splice(below(devices.length), 1);
     for (const one of devices) one.links = one.links.filter((name) => name !== gone.name);
-    const later = layOut([{ ...device("new", "bridge"), exits: [], machines: [] }, ...devices], WIDTH, memory).boxes;
+    const later =
+        layOut([{ ...device("new", "bridge"), exits: [], machines: [], services: [] }, ...devices], WIDTH, memory)
+            .boxes;
     must(
         later.every((box) => boxes.every((old) => old.name !== box.name || (old.x === box.x && old.y === box.y))),
         "nothing moves",
@@ -78,6 +89,7 @@ export function search(seed) {
     }
     for (let round = 0; round < 500; round++) {
         merging(below, must);
+        highlighting(below, must);
         drawing(below, must);
     }
 }

@@ -10,10 +10,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from stage import EMPTY, SHOP, Stage, largest, settle, visit
+from stage import EMPTY, SHOP, Stage, click, fill, largest, settle, visit
 
 TRACE = "map?from=acme/office/desk&to=acme/db/sql1&service=tcp+5432"
-VIEWS = {view: view for view in ("overview", "map", "traffic", "history", "edit")}
+VIEWS = {view: view for view in ("overview", "map", "workloads", "groups", "traffic", "history", "edit")}
 FURTHER = {
     "shop": {
         "trace": TRACE,
@@ -26,6 +26,12 @@ FURTHER = {
     },
     "largest": {"bridge": "map?kind=bridge&name=big/net007", "edit": "edit?tenant=big"},
 }
+FORMS = {
+    "Allow this": {},
+    "New network": {"Tenant": "acme", "Name": "test", "Subnets": "10.0.7.0/24", "Router": "gw"},
+    "Add rule": {"Security group": "acme/db", "Direction": "out", "Ports": "443"},
+}
+FURTHER["shop"] |= dict.fromkeys(FORMS, TRACE)
 
 
 def gallery(lab, cluster, folder):
@@ -43,7 +49,12 @@ def gallery(lab, cluster, folder):
             if (cluster, name) == ("shop", "edit"):
                 page.get_by_label("Manifest").fill(page.get_by_label("Manifest").input_value().replace("5432", "3306"))
                 settle(page)
+            if name in FORMS:
+                click(page, name)
+                fill(page, FORMS[name])
             page.screenshot(path=f"{folder}/{Path(cluster).stem}-{name}-{width}-{theme}.png")
+            if name in FORMS:
+                click(page, "Close")
     assert not lab.errors, lab.errors
 
 
@@ -55,6 +66,6 @@ else:
     with Stage("shop") as stage:
         stage.up(SHOP)
         front = stage.page(stage.console(), device_scale_factor=1.5)
-        front.set_viewport_size({"width": 1180, "height": 540})
+        front.set_viewport_size({"width": 1280, "height": 610})
         visit(front, TRACE + "&tenant=acme")
         front.screenshot(path=Path(__file__).parents[3] / "docs/console.png")

@@ -4,6 +4,7 @@
 import contextlib
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -20,6 +21,7 @@ from logs import keep_logs, lab_directory
 
 BINARY = os.path.abspath(sys.argv[1])
 SHOP = Path(__file__).with_name("shop.yaml").read_text()
+FILTERS = Path(__file__).with_name("filters.yaml").read_text()
 EMPTY = "{ tenants: {}, lab: { hosts: 1 } }"
 PATIENCE = 30
 # The browser reaches nothing but loopback.
@@ -102,6 +104,13 @@ class Stage(contextlib.ExitStack):
         page.goto(address)
         return page
 
+    def log_in(self, address, name, role):
+        page = self.page(address)
+        page.get_by_label("Key").fill(self.ask("cluster", "keys", "create", name, "--role", role))
+        page.keyboard.press("Enter")
+        shows(page, f"key {name}", "header")
+        return page
+
     @contextlib.contextmanager
     def refusals(self, *causes):
         """Chromium logs every request that fails. These causes are expected meanwhile."""
@@ -126,3 +135,49 @@ def audit(page):
     found = [one for one in Axe().run(page).response["violations"] if one["impact"] in ("serious", "critical")]
     assert not found, [(page.url, one["id"], one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in found]
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{page.url} is too wide"
+
+
+def click(page, name, role="button"):
+    page.get_by_role(role, name=name, exact=True).first.click()
+
+
+def shows(page, text, where="main"):
+    expect(page.locator(where)).to_contain_text(text)
+
+
+def fill(page, values):
+    """Sets the fields of the dialog, by the start of their labels."""
+    for label, value in values.items():
+        field = page.locator("dialog").get_by_label(re.compile(f"^{label}"))
+        if field.evaluate("element => element.tagName") == "SELECT":
+            field.select_option(value)
+        else:
+            field.fill(value)
+    settle(page)
+
+
+def apply(page, label="Apply"):
+    """Applies the dialog's plan, and returns the new revision."""
+    click(page, label)
+    shows(page, "Applied", ".notice")
+    return re.search(r"revision (\d+)", page.locator(".notice").inner_text())[1]
+
+
+def rewrite(page, old, new):
+    area = page.get_by_label("Manifest")
+    expect(area).to_have_value(re.compile(re.escape(old)))
+    area.fill(area.input_value().replace(old, new, 1))
+
+
+def play(lab, *scenes):
+    for scene in scenes:
+        if sys.argv[2:] and scene.__name__ not in sys.argv[2:]:
+            continue
+        began = time.monotonic()
+        try:
+            scene()
+        finally:
+            assert not lab.errors, lab.errors
+        for context in lab.browser.contexts:
+            context.close()
+        print(f"ok      console: {scene.__name__} ({time.monotonic() - began:.0f} s)", flush=True)
