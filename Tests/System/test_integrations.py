@@ -25,7 +25,7 @@ def test_lintian(work):
 
 @mark.integrations
 @mark.long
-@scripts(*(case(f"Integrations/{name}.py") for name in PROGRAMS))
+@scripts(*(case(f"Integrations/{name}.py") for name in PROGRAMS), case("Integrations/unattended.py"))
 def test_with(script):
     script.run()
 

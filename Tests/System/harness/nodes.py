@@ -27,10 +27,14 @@ class IsolatedCluster(Cluster):
         assert self._namespace.stdout.readline(), "can't create a network namespace"
         user = ["--user", "--preserve-credentials"] if USER_NAMESPACE else []
         self._enter = ["nsenter", f"--target={self._namespace.pid}", *user, "--net", "--"]
-        wrapper = work / "selvage-in-namespace"
-        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*self._enter, str(BINARY)])} "$@"\n')
+        super().__init__(str(work / "selvage-in-namespace"), str(work))
+        self.use_binary()
+
+    def use_binary(self, binary=BINARY):
+        """Selects the program for later commands and node starts."""
+        wrapper = Path(self.binary)
+        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*self._enter, str(binary)])} "$@"\n')
         wrapper.chmod(0o755)
-        super().__init__(str(wrapper), str(work))
 
     def up(self, count=1, flags=()):
         """Starts the nodes n1, n2, ..., waits until all are ready, and returns their names."""
