@@ -3,9 +3,9 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
-import Foundation
 import Founding
 import TLS
+import Wire
 
 /// `selvage remote`: named connections to clusters.
 struct RemoteCommand: AsyncParsableCommand {
@@ -132,7 +132,7 @@ struct RemoteCommand: AsyncParsableCommand {
 
         init(_ name: String, _ settings: ClientSettings) throws {
             self.name = name
-            addresses = try settings.remote(name).server?.components(separatedBy: ",") ?? []
+            addresses = try settings.remote(name).server?.pieces(between: ",") ?? []
             isDefault = settings.defaultRemote == name
         }
     }

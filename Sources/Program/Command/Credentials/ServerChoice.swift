@@ -67,7 +67,7 @@ struct ServerChoice: Codable {
 
     /// Splits a list of addresses, and adds the default port.
     private static func split(_ list: String) -> [String] {
-        list.components(separatedBy: ",").map { $0.trimmingCharacters(in: .whitespaces) }.map {
+        list.pieces(between: ",").map { $0.trimmingCharacters(in: .whitespaces) }.map {
             splitAddress($0) != nil ? $0 : IPAddress($0)?.family == .ipv6 ? "[\($0)]:7421" : "\($0):7421"
         }
     }
@@ -75,8 +75,9 @@ struct ServerChoice: Codable {
     func addresses() throws -> [(host: String, port: Int)] {
         let list = server ?? ""
         let addresses = Self.split(list).compactMap(splitAddress)
-        // A misplaced token must not go to a DNS server.
-        guard addresses.count == Self.split(list).count, addresses.count <= Self.maxAddresses, !list.contains("@")
+        // A misplaced token or key must not go to a DNS server.
+        guard addresses.count == Self.split(list).count, addresses.count <= Self.maxAddresses, !list.contains("@"),
+            !CredentialSource.isValue(list)
         else {
             throw Complaint(
                 "--server \(list): write ADDRESS or ADDRESS:PORT, or up to \(Self.maxAddresses) of them with commas",
