@@ -48,6 +48,9 @@ def test_only_the_same_key_can_repeat_a_join(cluster, work):
     status, reply = cluster.request("n1", "POST", "/v1/cluster/join", request)
     assert status == 422 and "derived" in str(reply)
 
+    cluster.ask("n1", "cluster", "token", "--delete", token)
+    assert "none of this cluster" in join(cluster, token, "n3", status=1)
+
 
 def test_if_needed_accepts_only_the_same_node(cluster):
     def init(name, *options, status=0):

@@ -113,12 +113,13 @@ extension ClusterCommand {
         var role = "auto"
         @Option(help: "How many nodes may join with the token.") var uses = 1
         @Flag(help: "List the tokens.") var list = false
-        @Option(help: "Delete the token with this id.") var delete: String?
+        @Option(help: "Revoke a token, given by its ID or its whole text.") var delete: String?
         @OptionGroup(title: "Connection") var client: ClientOptions
 
         func perform() async throws {
             if let delete {
-                try await client.call("DELETE", "/v1/cluster/tokens/\(percentEncoded(delete))")
+                try await client.call(
+                    "DELETE", "/v1/cluster/tokens/\(percentEncoded(Founding.Token(delete)?.id ?? delete))")
                 return
             }
             if list {
