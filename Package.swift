@@ -176,6 +176,8 @@ let integrationsLayer: [Target] = [
             "API", "Answers", "Client", "Endpoints", "Fields", "HTTP", "HostStack", "Linux", "Machines", "Netlink",
             "Runtimes", "Store", "Topology", "Wire", nioHTTP,
         ], small),
+    target(
+        "Integrations/Hypervisors", ["Client", "Fields", "HostStack", "Linux", "Machines", "Topology", "Wire"], small),
     target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
     target(
         "Integrations/OpenStack",
@@ -192,9 +194,9 @@ let programLayer: [Target] = [
         [
             "API", "Agent", "Answers", "CLinux", "Consensus", "Controllers", "Datapath", "Diagnosis", "Docker",
             "Doctor", "Encryption", "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway",
-            "Gossip", "Health", "HostSide", "HostStack", "Linux", "Log", "Machines", "Names", "Netlink", "Neutron",
-            "OpenStack", "Reachability", "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology", "Wire",
-            hashTrees, nioCore,
+            "Gossip", "Health", "HostSide", "HostStack", "Hypervisors", "Linux", "Log", "Machines", "Names", "Netlink",
+            "Neutron", "OpenStack", "Reachability", "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology",
+            "Wire", hashTrees, nioCore,
         ], small),
     target(
         "Program/Lab",

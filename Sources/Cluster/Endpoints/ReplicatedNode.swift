@@ -18,6 +18,8 @@ package protocol ReplicatedNode: Sendable {
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
     /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.
     func bindingProblems(_ bindings: [(port: String, place: HostInterface)]) async -> [Problem]
+    /// Problems of new host bridges, given by name, that a host uses itself. Hosts that don't answer have none.
+    func hostBridgeProblems(_ bridges: [String: DevicePath]) async -> [Problem]
     /// Problems of hosts that can't switch their encryption. Hosts that don't answer have none.
     func encryptionProblems(_ hosts: [String: TunnelDemand]) async -> [Problem]
     /// Waits until no zone switches its encryption.
@@ -29,4 +31,5 @@ package protocol ReplicatedNode: Sendable {
 extension ReplicatedNode {
     /// For a node that doesn't forward.
     package func forAnalysis(_ topology: Topology) -> Topology { topology }
+    package func hostBridgeProblems(_ bridges: [String: DevicePath]) async -> [Problem] { [] }
 }

@@ -35,6 +35,7 @@ package struct Alarm: Hashable, Sendable {
         case published
         case firewall
         case collector
+        case hostBridge = "host-bridge"
         case translatedSources = "translated-sources"
         // Packets.
         case tunnels
@@ -63,7 +64,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .snapshot:
+                .metadata, .hostBridge, .snapshot:
                 false
             default: true
             }

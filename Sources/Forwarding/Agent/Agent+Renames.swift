@@ -9,7 +9,7 @@ import Wire
 extension Agent {
     /// Moves DHCP leases to the new names of ports, because lease rows identify ports and bridges by a hash of the name.
     /// Every host does this before the new names take effect, so none has to wait for another.
-    func moveLeases(of renamed: [(old: Port, new: Port)]) {
+    func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
         if renamed.isEmpty { return }
         let leases = Dictionary(grouping: state.givenAddresses, by: \.port)
         var entries = NewLogEntries()
@@ -28,5 +28,6 @@ extension Agent {
                     .lease(row.address, bridge: row.bridge, port: row.port, released), now: now, newEntries: &entries)
             }
         }
+        replication?.replicate(entries, first: [], now: now)
     }
 }

@@ -183,7 +183,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
                 epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
             }
-            if epoch.awaited.contains(port) { epoch.machines?.noteArrival(at: epoch.fabric.path(port)) }
+            if epoch.awaited.contains(port), epoch.fabric.isFromWorkload(packet.key, at: port) {
+                epoch.machines?.noteArrival(at: epoch.fabric.path(port))
+            }
             if packet.key.etherType == SegmentClaim.etherType { noteClaim(packet, at: port) }
             decide(packet, at: port, .first, thread)
         case .tunnel(let encapsulation):

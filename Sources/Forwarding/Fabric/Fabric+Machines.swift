@@ -3,6 +3,12 @@ import Topology
 import Wire
 
 extension Fabric {
+    /// False for the hypervisor's own frames at a guest's port. Proxmox's firewall bridge sends IGMP before the guest arrives.
+    package func isFromWorkload(_ key: FlowKey, at index: PortIndex) -> Bool {
+        guard let port = topology.ports[path(index)], port.guest != nil else { return true }
+        return key.etherSource == port.mac
+    }
+
     /// The MAC that a frame shows for a port's machine, if the cluster hasn't stored this MAC yet.
     ///
     /// The first frame counts. Later, another MAC counts if it claims one of the port's addresses. Security groups bind the

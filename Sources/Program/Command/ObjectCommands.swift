@@ -48,8 +48,8 @@ struct DeleteCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
-    @Argument(help: "The kind.") var kind: String
-    @Argument(help: "The object.") var name: String
+    @Argument(help: "The kind.", completion: .objectKinds) var kind: String
+    @Argument(help: "The object.", completion: .objectNames) var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @OptionGroup(title: "Connection") var client: ClientOptions

@@ -78,6 +78,7 @@ package final class Node: Sendable {
             identity: identity, switchesFile: configuration.switchesFile)
         let boundary = try BoundaryService(
             replica: replica, agent: agent, rpc: rpc, identity: identity, configuration: configuration)
+        let hostBridges = try HostBridgeService(name: name, replica: replica)
         let macs = MACLearningService(name: name, replica: replica, workloads: agent.machines, runtime: runtime) {
             applier.applied
         }
@@ -94,6 +95,7 @@ package final class Node: Sendable {
         let responder = NodeResponder(
             identity: identity, replica: replica, agent: agent, rpc: rpc, certificates: certificates,
             refusals: reports.refusals, hostThread: hostThread, applier: applier, host: host, boundary: boundary,
+            hostBridges: hostBridges,
             flowState: flowState, stateKeys: stateKeys, encryption: encryption, reports: reports, examiner: examiner,
             openStack: OpenStackService(replica: replica))
         server = APIServer(
@@ -102,7 +104,7 @@ package final class Node: Sendable {
 
         services = [
             applier, keys, encryption, try DatapathRepairService(agent: agent, alarms: alarms, runtime: runtime),
-            boundary,
+            boundary, hostBridges,
             SNATPortService(replica: replica, agent: agent, hostThread: hostThread), flowState, stateKeys, dns, peers,
             try HealthCheckService(
                 replica: replica, agent: agent, runtime: runtime, flowState: flowState, peers: peers, applier: applier),
@@ -167,6 +169,7 @@ package final class Node: Sendable {
         StandIn(of: directory).hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
+        try HostBridgeWriter.removeAll()
         let configuration = NodeConfiguration(directory: directory, socket: socket)
         var reconciler = HostReconciler(prefixes: DesiredHostState.prefixes, file: configuration.switchesFile)
         if let failure = try reconciler.apply(HostNetwork(), to: reconciler.survey()).failure { print(failure) }

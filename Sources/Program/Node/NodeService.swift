@@ -51,6 +51,8 @@ extension Trigger {
     static let stateKeysChanged = Trigger("state keys")
     /// Interfaces of this host changed.
     static let linksChanged = Trigger("links")
+    /// Another program changed this host's nftables rules.
+    static let rulesChanged = Trigger("nftables")
     /// Some addresses of another host failed or recovered.
     static let detoursChanged = Trigger("detours")
     static let peerViewChanged = Trigger("peer view")

@@ -70,6 +70,8 @@ enum PeerCalls {
     /// The interfaces that the host can't do without, each with the reason.
     static let vitalInterfaces = PeerCall<Void, [String: String]>(20, .empty, .json, timeout: .seconds(1))
     static let releaseInterface = PeerCall<String, ReleaseOutcome>(21, .text, .json)
+    /// From names of Linux bridges to the reasons why the host needs them itself. Since 0.5.0.
+    static let hostBridgeRefusals = PeerCall<[String], [String: String]>(23, .json, .json, timeout: .seconds(1))
     static let exposure = PeerCall<Void, Exposure>(
         22, .empty,
         PeerCodec(encode: { $0.value(.api).json }, decode: { try Exposure(checking: Value(json: $0), as: "host") }),

@@ -6,7 +6,7 @@ package struct NFTMatch: Sendable {
     package enum Field: Sendable {
         case linkHeader(offset: UInt32)
         case networkHeader(offset: UInt32)
-        case mark, inputName, outputName, family
+        case mark, inputIndex, inputName, inputBridgeName, outputName, family
         case connectionDirection, connectionMark, originalZone
     }
 
@@ -38,6 +38,8 @@ package struct NFTMatch: Sendable {
         case .linkHeader(let offset): list.expression("payload", [1: 1, 2: 0, 3: offset, 4: length])
         case .networkHeader(let offset): list.expression("payload", [1: 1, 2: 1, 3: offset, 4: length])
         case .mark: list.expression("meta", [1: 1, 2: 3])
+        case .inputIndex: list.expression("meta", [1: 1, 2: 4])
+        case .inputBridgeName: list.expression("meta", [1: 1, 2: 17])
         case .inputName: list.expression("meta", [1: 1, 2: 6])
         case .outputName: list.expression("meta", [1: 1, 2: 7])
         case .family: list.expression("meta", [1: 1, 2: 15])

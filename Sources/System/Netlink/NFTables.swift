@@ -55,6 +55,17 @@ package struct NFTables: Sendable {
             return chain
         }
 
+        /// Appends a rule that transmits frames on another interface. For the netdev family.
+        package func rule(in chain: String, _ matches: [NFTMatch], forwardingTo index: Int32) -> NetlinkMessage {
+            var rule = message(.newRule, chain: chain)
+            rule.nest(4) { list in
+                for match in matches { match.encode(into: &list) }
+                list.expression("immediate", [1: 1]) { $0.nest(2) { $0.attribute(1, index) } }
+                list.expression("fwd", [1: 1])
+            }
+            return rule
+        }
+
         /// Appends a rule that accepts or drops.
         package func rule(in chain: String, _ matches: [NFTMatch], accepts: Bool) -> NetlinkMessage {
             var rule = message(.newRule, chain: chain)

@@ -62,6 +62,19 @@ package struct RouteNetlink: Sendable {
         try socket.request(&message, "make bridge \(name)")
     }
 
+    /// Makes a bridge treat link-local frames (01:80:c2:00:00:0x) like others, where it can, and not pass them to the host.
+    package func keepLinkLocalFramesFromHost(ofBridge name: String) throws {
+        var message = linkMessage(16, index: try index(of: name))
+        message.nest(18) { info in
+            info.attribute(1, "bridge")
+            info.nest(2) { data in
+                data.attribute(5, UInt32(0))  // IFLA_BR_STP_STATE
+                data.attribute(9, UInt16(0xfff8))  // IFLA_BR_GROUP_FWD_MASK
+            }
+        }
+        try socket.request(&message, "configure bridge \(name)")
+    }
+
     /// Makes a VLAN interface on another interface. Throws `EOPNOTSUPP` if the kernel has no 802.1Q.
     package func addVLAN(_ name: String, of parent: String, id: UInt16) throws {
         var message = linkMessage(16, RouteNetlink.create | RouteNetlink.exclusive)

@@ -72,6 +72,8 @@ private enum FilterProgram {
             + instruction(finish, 0)
     }
 
+    static let matchingAll = instruction(finish, .max)
+
     static func dropping(except vlans: Set<VLANTag>) -> [UInt8] {
         var bytes: [UInt8] = []
         func add(_ code: UInt16, _ value: UInt32 = 0, elseSkip: UInt8 = 0) {
@@ -208,13 +210,21 @@ package struct TrafficControl: Sendable {
 
     /// Has a card receive the frames with a mark that are sent by another interface (tc-mirred(8)).
     package func redirect(mark: UInt32, sentBy index: Int32, into card: Int32) throws {
-        let program = FilterProgram.matching(mark: mark)
+        try redirect(FilterProgram.matching(mark: mark), at: .egress, of: index, to: card)
+    }
+
+    /// Transmits all frames that one interface receives on another.
+    package func redirect(receivedBy index: Int32, outOf target: Int32) throws {
+        try redirect(FilterProgram.matchingAll, at: .ingress, of: index, to: target)
+    }
+
+    private func redirect(_ program: [UInt8], at hook: TrafficFilter.Hook, of index: Int32, to target: Int32) throws {
         var request = message(
-            .newFilter, index, handle: 1, parent: TrafficFilter.Hook.egress.rawValue, info: 1 << 16 | Self.allProtocols,
+            .newFilter, index, handle: 1, parent: hook.rawValue, info: 1 << 16 | Self.allProtocols,
             flags: Self.create | Self.replace)
         request.attribute(Attribute.kind, "bpf")
-        // struct tc_mirred, with TC_ACT_STOLEN and TCA_INGRESS_REDIR.
-        let parameters: [Int32] = [0, 0, 4, 0, 0, 3, card]
+        // struct tc_mirred, with TC_ACT_STOLEN and TCA_INGRESS_REDIR or TCA_EGRESS_REDIR.
+        let parameters: [Int32] = [0, 0, 4, 0, 0, hook == .egress ? 3 : 1, target]
         request.nest(Attribute.options) { options in
             options.attribute(Attribute.programLength, UInt16(program.count / 8))
             options.attribute(Attribute.program, bytes: program)

@@ -57,8 +57,10 @@ package struct HostDemands: Sendable {
     package var bindings: [(port: String, place: HostInterface)]
     /// By host.
     package var encryption: [String: TunnelDemand]
+    /// By the name of the Linux bridge.
+    var hostBridges: [String: DevicePath]
 
-    fileprivate var isEmpty: Bool { bindings.isEmpty && encryption.isEmpty }
+    fileprivate var isEmpty: Bool { bindings.isEmpty && encryption.isEmpty && hostBridges.isEmpty }
 }
 
 extension Replica {
@@ -143,7 +145,8 @@ private struct PlannedChange<Result> {
         operations = draft.operations
         conditions = draft.conditions
         preconditions = draft.preconditions
-        demands = HostDemands(bindings: draft.newBindings, encryption: draft.newEncryption)
+        demands = HostDemands(
+            bindings: draft.newBindings, encryption: draft.newEncryption, hostBridges: draft.newHostBridges)
         revision = state.topology.revision
         isSubmitted = !draft.isDryRun && !(operations.isEmpty && conditions.isEmpty)
     }
@@ -161,6 +164,16 @@ extension Draft {
             }
         }
         return found.sorted { $0.port < $1.port }
+    }
+
+    fileprivate var newHostBridges: [String: DevicePath] {
+        var found: [String: DevicePath] = [:]
+        for (key, object) in changed where key.kind == Bridge.kind {
+            if let name = object?.as(Bridge.self)?.hostBridge, name != topology.bridges[key.path]?.hostBridge {
+                found[name] = key.path
+            }
+        }
+        return found
     }
 
     /// Lets a planner edit a copy of the topology, and takes over the objects that differ. Only these are pinned.

@@ -52,6 +52,7 @@ extension ReplicatedNode {
 
     private func problems(of demands: HostDemands) async -> [Problem] {
         await bindingProblems(demands.bindings) + encryptionProblems(demands.encryption)
+            + (demands.hostBridges.isEmpty ? [] : hostBridgeProblems(demands.hostBridges))
     }
 
     /// The state to answer a read from.

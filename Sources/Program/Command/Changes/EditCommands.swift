@@ -7,9 +7,13 @@ import Topology
 
 /// The object that a command changes.
 struct ObjectArguments: ParsableArguments {
-    @Argument(help: .init("One of: \(ObjectKind.editable.map(\.name).joined(separator: ", ")).", valueName: "kind"))
+    @Argument(
+        help: .init("One of: \(ObjectKind.editable.map(\.name).joined(separator: ", ")).", valueName: "kind"),
+        completion: .objectKinds)
     var kindName: String
-    @Argument(help: "TENANT/NAME, or TENANT/DEVICE/NAME for a port. For an existing object, a unique end is enough.")
+    @Argument(
+        help: "TENANT/NAME, or TENANT/DEVICE/NAME for a port. For an existing object, a unique end is enough.",
+        completion: .objectNames)
     var name: String
 
     var kind: ObjectKind { get throws { try Objects.kind(kindName) } }

@@ -16,8 +16,8 @@ struct HistoryCommand: ReportingCommand {
               selvage history security-group acme/db
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.") var kind: String?
-    @Argument(help: "The object, or the end of its name.") var name: String?
+    @Argument(help: "The kind.", completion: .objectKinds) var kind: String?
+    @Argument(help: "The object, or the end of its name.", completion: .objectNames) var name: String?
     @Option(help: "Only this tenant's objects.") var tenant: String?
     @Flag(help: "Include what nodes and plugins did by themselves.") var all = false
     @Option(help: "The number of changes.") var limit = 20

@@ -18,6 +18,7 @@ final class DatapathRepairService: NodeService {
     private let alarms: AlarmBoard
     private let runtime: ControllerRuntime
     private let links: LinkMonitor
+    private let rules = try? RuleMonitor()
     private let damage = Mutex(HostAlarms())
     private let isStopped = Mutex(false)
 
@@ -34,11 +35,12 @@ final class DatapathRepairService: NodeService {
         _ = try NamedThread("sel-links") { [self] in
             while true {
                 let isReadable = waitReadable(
-                    any: [links.descriptor] + agent.repairTriggers,
+                    any: [links.descriptor, rules?.descriptor ?? -1] + agent.repairTriggers,
                     timeoutMilliseconds: Self.intervalMilliseconds)
                 if isReadable[0] { links.drain() }
                 guard look(linksChanged: isReadable[0]) else { return }
                 if isReadable[0] { runtime.fire(.linksChanged) }
+                if isReadable[1], rules?.authors().isEmpty == false { runtime.fire(.rulesChanged) }
             }
         }
     }

@@ -4,6 +4,7 @@ import Agent
 import Consensus
 import Datapath
 import Endpoints
+import Linux
 import Store
 import Synchronization
 import Topology
@@ -30,6 +31,21 @@ extension NodeResponder {
                     port, "\(place.interface) of \(place.host) \(reason): binding it would cut the host off",
                     remedy: VitalInterfaces.remedy)
             }
+        }
+    }
+
+    func hostBridgeProblems(_ bridges: [String: DevicePath]) async -> [Problem] {
+        let (names, state) = (bridges.keys.sorted(), replica.state)
+        let nodes = state.nodes.values.filter { state.topology.forwards($0.name) }.sorted { $0.name < $1.name }
+        let refusals = await nodes.concurrentMap { node in
+            try? await node.name == name
+                ? hostBridges.refusals(of: names) : rpc.call(node.id, PeerCalls.hostBridgeRefusals, names)
+        }
+        return bridges.sorted { $0.key < $1.key }.compactMap { linux, path in
+            let reasons = zip(nodes, refusals).compactMap { node, found in
+                found?[linux].map { "hostBridge \(linux) on \(node.name) \($0)" }
+            }
+            return reasons.first.map { Problem(path, $0, remedy: HostBridgeService.remedy) }
         }
     }
 

@@ -28,6 +28,7 @@ struct NodeResponder: NodeInterface {
     let applier: TopologyApplier
     let host: HostService
     let boundary: BoundaryService
+    let hostBridges: HostBridgeService
     let vitalInterfaces = VitalInterfaceCache()
     let flowState: FlowStateService
     let stateKeys: FlowStateKeyController

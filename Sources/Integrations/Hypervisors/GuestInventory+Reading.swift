@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+import Client
+import Fields
+import FoundationEssentials
+import Glibc
+import Linux
+
+extension GuestInventory {
+    private static let maxFileBytes = 4 << 20
+    private static let sockets: [(GuestNIC.Source, [String])] = [
+        (.incus, ["/run/incus/unix.socket", "/var/lib/incus/unix.socket"]),
+        (.lxd, ["/var/snap/lxd/common/lxd/unix.socket", "/var/lib/lxd/unix.socket"]),
+    ]
+
+    /// Asks every hypervisor that this host has.
+    ///
+    /// - Parameter thread: reads the files. `/etc/pve` is a FUSE file system, and may block.
+    package static func read(host: String, on thread: SerialThread) async throws -> GuestInventory {
+        var inventory = try await thread.run {
+            var inventory = GuestInventory()
+            inventory.add(.proxmox, Result { try proxmox(host: host) })
+            inventory.add(.libvirt, Result { try libvirt() })
+            return inventory
+        }
+        for (source, paths) in sockets {
+            guard let socket = paths.first(where: { access($0, W_OK) == 0 }) else { continue }
+            do { inventory.add(source, .success(try await incus(source, at: socket))) } catch {
+                inventory.add(source, .failure(error))
+            }
+        }
+        return inventory
+    }
+
+    private mutating func add(_ source: GuestNIC.Source, _ result: Result<[GuestNIC]?, any Error>) {
+        do {
+            guard let found = try result.get() else { return }
+            nics += found
+            complete.insert(source)
+        } catch { failures[source] = error is ClientError ? "its socket doesn't answer" : "\(error)" }
+    }
+
+    /// The guests of all nodes: during a migration the file is still in the source's directory.
+    private static func proxmox(host: String) throws -> [GuestNIC]? {
+        guard let nodes = try entries(of: "/etc/pve/nodes") else { return nil }
+        let words = try text(of: "/etc/pve/corosync.conf")?.split(whereSeparator: \.isWhitespace) ?? []
+        let cluster = words.drop { $0 != "cluster_name:" }.dropFirst().first.map(String.init) ?? host
+        var nics: [GuestNIC] = []
+        for directory in nodes.flatMap({ node in ["qemu-server", "lxc"].map { "/etc/pve/nodes/\(node)/\($0)" } }) {
+            for file in try entries(of: directory) ?? [] where file.hasSuffix(".conf") {
+                guard let vmid = Int(file.dropLast(5)), let text = try text(of: "\(directory)/\(file)") else {
+                    continue
+                }
+                nics += GuestNIC.proxmox(text, vmid: vmid, cluster: cluster)
+            }
+        }
+        return nics
+    }
+
+    /// From files, because libvirtd locks a domain while it starts or migrates.
+    private static func libvirt() throws -> [GuestNIC]? {
+        var nics: [GuestNIC]?
+        for directory in ["/run/libvirt/qemu", "/etc/libvirt/qemu"] {
+            guard let files = try entries(of: directory) else { continue }
+            let texts = try files.filter { $0.hasSuffix(".xml") }.compactMap { try text(of: "\(directory)/\($0)") }
+            nics =
+                (nics ?? [])
+                + texts.flatMap { GuestNIC.libvirt($0) { $0 > 0 && access("/proc/\($0)", F_OK) == 0 } ?? [] }
+        }
+        return nics
+    }
+
+    private static func incus(_ source: GuestNIC.Source, at socket: String) async throws -> [GuestNIC] {
+        let client = APIClient(.socket(socket), timeoutSeconds: 3)
+        let response = try await client.call(
+            "GET", "/1.0/instances", query: [("recursion", "1"), ("all-projects", "true")])
+        let instances = try Value(json: response.body)["metadata"]?.items ?? []
+        var server = ""
+        if instances.contains(where: { $0["location"] != "none" }) {
+            server =
+                try Value(json: await client.call("GET", "/1.0").body)["metadata"]?["environment"]?["server_name"]?.text
+                ?? ""
+        }
+        return instances.flatMap { GuestNIC.incus($0, source: source, server: server) }
+    }
+
+    /// `nil` if there is no such directory for this user, as in a lab.
+    private static func entries(of directory: String) throws -> [String]? {
+        if access(directory, R_OK) < 0, [ENOENT, ENOTDIR, EACCES].contains(errno) { return nil }
+        return try FileManager.default.contentsOfDirectory(atPath: directory)
+    }
+
+    /// `nil` if the file is gone. Other errors must not make a guest look deleted.
+    private static func text(of file: String) throws -> String? {
+        let text = shortText(of: file, atMost: maxFileBytes)
+        if text == nil, errno != ENOENT, errno != EACCES { throw SystemError(errno, "read \(file)") }
+        return text
+    }
+}

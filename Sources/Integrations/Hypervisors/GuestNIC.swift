@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import HostStack
+import Topology
+import Wire
+
+/// A guest's NIC as its hypervisor describes it. Nothing here comes from the guest's frames.
+package struct GuestNIC: Sendable, Equatable {
+    /// The raw values are the owners of the ports.
+    package enum Source: String, Sendable, CaseIterable {
+        case proxmox, incus, lxd, libvirt
+        /// No hypervisor describes the interface. Its port lasts as long as it does.
+        case unidentified = "host-bridge"
+    }
+
+    package var source: Source
+    /// The same after a restart or migration, and never that of another guest.
+    package var id: String
+    /// As a DNS label.
+    package var name: String?
+    package var mac: MACAddress?
+    /// The Linux bridge; `nil` if the hypervisor chooses it when the guest starts.
+    package var bridge: String?
+    /// The names that its interface may have on this host.
+    package var interfaces: [String] = []
+    /// Whether the guest belongs to another host, and would only be here by migration.
+    package var isRemote = false
+
+    package init(_ source: Source, id: String, name: String?, mac: MACAddress?, bridge: String?, interfaces: [String]) {
+        (self.source, self.bridge, self.interfaces) = (source, bridge, interfaces)
+        self.id = String(
+            decoding: id.utf8.prefix(256).map { (32..<127).contains($0) ? $0 : UInt8(ascii: "?") }, as: UTF8.self)
+        self.mac = mac.flatMap { $0.isGroup || $0 == .zero ? nil : $0 }
+        let label = (name ?? "").lowercased().prefix { $0 != "." }.prefix(63).map { isValidName("a\($0)") ? $0 : "-" }
+        let trimmed = String(label.drop { !isValidName("\($0)") })
+        self.name = trimmed.isEmpty ? nil : trimmed
+    }
+
+    package func mayBe(on linuxBridge: String?) -> Bool {
+        linuxBridge != nil && (bridge == nil || bridge == linuxBridge)
+    }
+}
+
+/// The guests of this host's hypervisors, running or not.
+package struct GuestInventory: Sendable {
+    package var nics: [GuestNIC] = []
+    /// The hypervisors whose guests are all listed. Only for these does a missing guest count as deleted.
+    package var complete: Set<GuestNIC.Source> = []
+    /// Errors of hypervisors that run but can't be read.
+    package var failures: [GuestNIC.Source: String] = [:]
+
+    package init() {}
+}
+
+/// A guest's interface in a host bridge.
+package struct BridgeMember: Sendable, Hashable {
+    package var bridge: String
+    package var name: String
+    package var index: Int32
+
+    package init(bridge: String, name: String, index: Int32) {
+        (self.bridge, self.name, self.index) = (bridge, name, index)
+    }
+}
+
+/// An interface whose identity is settled.
+package struct PluggedNIC: Sendable, Equatable {
+    package var member: BridgeMember
+    package var nic: GuestNIC
+
+    package var relay: GuestRelay {
+        GuestRelay(suffix: shortHash("\(member.bridge) \(nic.id)", 10), guestIndex: member.index)
+    }
+}

@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+import HostStack
+import Machines
+import Topology
+import Wire
+
+/// Decides how the ports of guests follow what one host sees. Pure: callers pass the time, and store the changes.
+package struct GuestPorts: Sendable {
+    /// A change of one port. Each is a transaction of its own, so a refused guest holds up no other.
+    package enum Step: Sendable, Equatable {
+        case connect(PluggedNIC, DevicePath)
+        case release(PortPath)
+        /// Notes whether a stopped guest still exists, and in the end deletes its port.
+        case review(PortPath)
+    }
+
+    /// A port outlives its interface by this time, so that a migration's target can take it over with its connections.
+    package static let releaseSeconds = 2.0
+
+    private let host: String
+    /// The interfaces that have had their port. After a migration the old one lingers, and must not take the port back.
+    private var connected: Set<GuestRelay> = []
+    private var unpluggedSince: [PortPath: Double] = [:]
+    private var defined: [String: [GuestNIC]] = [:]
+    private var complete: Set<GuestNIC.Source> = []
+    private var nodes: Set<String> = []
+    private var timeOfDay: UInt32 = 0
+    private var inventoryTime: Int64 = 0
+
+    package init(host: String) { self.host = host }
+
+    package var nextRelease: Double? { unpluggedSince.values.min().map { $0 + Self.releaseSeconds } }
+
+    /// - Parameters:
+    ///   - ports: all ports of guests, on any host.
+    ///   - nodes: the members of the cluster. A removed host's guests count as deleted.
+    ///   - now: monotonic seconds.
+    package mutating func steps(
+        _ tracker: GuestTracker, ports: [Port], in topology: Topology, nodes: Set<String>, now: Double, timeOfDay: Int64
+    ) -> [Step] {
+        (defined, complete) = (Dictionary(grouping: tracker.inventory.nics, by: \.id), tracker.inventory.complete)
+        (self.nodes, self.timeOfDay) = (nodes, UInt32(clamping: timeOfDay))
+        inventoryTime = timeOfDay - Int64((now - tracker.lastPoll).rounded(.up))
+        let bridges = Dictionary(
+            topology.bridges.values.compactMap { bridge in bridge.hostBridge.map { ($0, bridge.path) } },
+            uniquingKeysWith: min)
+        let byID = Dictionary(grouping: ports, by: \.guest?.id)
+        var (connections, present): ([Step], Set<PortPath>) = ([], [])
+        let all = tracker.plugged
+        connected.formIntersection(all.map(\.relay))
+        for plugged in all {
+            guard let bridge = bridges[plugged.member.bridge] else { continue }
+            let port = byID[plugged.nic.id]?.first { $0.path.device == bridge }
+            if let port { present.insert(port.path) }
+            if port?.interface(on: host) == plugged.relay.boundName { connected.insert(plugged.relay) }
+            if port.map({ updated($0, for: plugged, in: topology) != $0 }) ?? true {
+                connections.append(.connect(plugged, bridge))
+            }
+        }
+        let since = exchange(&unpluggedSince, with: [:])
+        var steps: [Step] = []
+        for port in ports where !present.contains(port.path) {
+            if port.interface(on: host) != nil {
+                let start = since[port.path] ?? now
+                unpluggedSince[port.path] = start
+                if port.next != nil || now >= start + Self.releaseSeconds
+                    || !connections.isEmpty && exists(port, in: topology) == false
+                {
+                    steps.append(.release(port.path))
+                }
+            } else if port.host == nil, reviewed(port, in: topology) != port {
+                steps.append(.review(port.path))
+            }
+        }
+        // Last, so that a new guest can have the name of one that was just deleted.
+        return steps + connections
+    }
+
+    package mutating func noteDone(_ step: Step) {
+        if case .connect(let plugged, _) = step { connected.insert(plugged.relay) }
+    }
+
+    /// Decides again, because the topology may be newer than the one that the step was planned from.
+    package func perform(_ step: Step, in edit: inout TopologyEdit) throws {
+        switch step {
+        case .connect(let plugged, let path):
+            guard let bridge = edit.topology.bridges[path], bridge.hostBridge == plugged.member.bridge else { return }
+            try connect(plugged, to: bridge, in: &edit)
+        case .release(let path):
+            guard let port = edit.topology.ports[path], port.guest != nil, let interface = port.interface(on: host)
+            else { return }
+            edit.release(HostInterface(host: host, interface: interface))
+            try perform(.review(path), in: &edit)
+        case .review(let path):
+            guard let port = edit.topology.ports[path], port.guest != nil, port.host == nil else { return }
+            if let kept = reviewed(port, in: edit.topology) { edit.put(kept) } else { edit.delete(port.key) }
+        }
+    }
+
+    // MARK: - Running guests
+
+    /// A port as it should be while its guest is plugged in here.
+    private func updated(_ old: Port, for plugged: PluggedNIC, in topology: Topology) -> Port {
+        var port = old
+        let (nic, interface) = (plugged.nic, plugged.relay.boundName)
+        if let other = port.host, other != host {
+            // It moves with the guest's first frame here, or when the other host releases it.
+            if !connected.contains(plugged.relay) { port.next = HostInterface(host: host, interface: interface) }
+            return port
+        }
+        port.attachment = .exterior(host: host, interface: interface)
+        if let mac = nic.mac { (port.mac, port.learnedAt) = (mac, nil) }
+        // The guest's name resolves too if the port has another, unless it would take a name from a neighbor.
+        if let former = port.guest?.name, former != nic.name { port.aliases.remove(former) }
+        if let name = nic.name, name != port.path.name, !port.aliases.contains(name), port.aliases.count < 16,
+            topology.holders(ofName: name, on: port.path.device).allSatisfy({ $0.guest?.deletedAt != nil })
+        {
+            port.aliases.insert(name)
+        }
+        var guest = AdoptedNIC.blank
+        (guest.id, guest.name, guest.host, guest.interface) = (nic.id, nic.name, host, plugged.member.name)
+        port.guest = guest
+        return port
+    }
+
+    private func connect(_ plugged: PluggedNIC, to bridge: Bridge, in edit: inout TopologyEdit) throws {
+        let nic = plugged.nic
+        let all = edit.topology.ports(of: bridge.path)
+        let own = all.first { $0.guest?.id == nic.id }
+        for var other in all where other.path != own?.path {
+            if other.guest?.deletedAt != nil, other.mac == nic.mac || nic.name.map(other.hasName) == true {
+                edit.delete(other.key)
+            } else if other.mac == nic.mac, other.learnedAt != nil, other.guest != nil {
+                // What a hypervisor assigns counts more than what an unidentified guest has sent.
+                other.forgetMAC()
+                edit.put(other)
+            } else if other.mac == nic.mac {
+                throw MachineError(
+                    .inUse, "its MAC \(other.mac)", "belongs to \(other.path)",
+                    "give the guest another MAC, or delete that port")
+            }
+        }
+        var port = own ?? newPort(for: plugged, on: bridge, in: edit.topology)
+        let hasAddress = port.addresses.contains { own in bridge.networks.contains { $0.contains(own.address) } }
+        if port.host == nil, !hasAddress, !bridge.networks.isEmpty {
+            port.addresses = try addresses(for: nic, at: port.path, on: bridge, in: &edit)
+        }
+        edit.put(updated(port, for: plugged, in: edit.topology))
+    }
+
+    private func newPort(for plugged: PluggedNIC, on bridge: Bridge, in topology: Topology) -> Port {
+        var name = plugged.nic.name ?? plugged.member.name
+        if !topology.holders(ofName: name, on: bridge.path).isEmpty {
+            name = "\(name.prefix(58))-\(shortHash(plugged.nic.id, 4))"
+        }
+        let place = HostInterface(host: host, interface: plugged.relay.boundName)
+        var port = Port(path: topology.freePath(on: bridge.path, like: name, at: place) { _ in false }, kind: .bridge)
+        port.owner = plugged.nic.source.rawValue
+        return port
+    }
+
+    private func addresses(for nic: GuestNIC, at path: PortPath, on bridge: Bridge, in edit: inout TopologyEdit) throws
+        -> [InterfaceAddress]
+    {
+        // Without stateful DHCPv6, a guest makes its address from its MAC.
+        var fixed: [InterfaceAddress] = []
+        if let mac = nic.mac, let prefix = bridge.advertised.map(\.prefix).first(where: { $0.length == 64 }),
+            !bridge.dhcp.contains(where: { $0.subnet.family == .ipv6 && !$0.isStateless })
+        {
+            fixed = [
+                InterfaceAddress(
+                    IPAddress(high: prefix.address.high, low: IPv6Address.linkLocal(for: mac).low, family: .ipv6),
+                    length: 64)
+            ]
+        }
+        while true {
+            do {
+                return try AddressPool(of: bridge, in: edit.topology, except: path).addresses(
+                    for: path.name, kept: fixed)
+            } catch {
+                let deleted = edit.topology.ports(of: bridge.path).compactMap { port in
+                    port.guest?.deletedAt.map { ($0, port.key) }
+                }
+                guard let (_, oldest) = deleted.min(by: <) else { throw error }
+                edit.delete(oldest)
+            }
+        }
+    }
+
+    // MARK: - Stopped guests
+
+    /// Whether a hypervisor of this host has the port's NIC; `nil` if it can't be asked.
+    private func exists(_ port: Port, in topology: Topology) -> Bool? {
+        guard let linuxBridge = topology.bridges[port.path.device]?.hostBridge,
+            let source = port.owner.flatMap(GuestNIC.Source.init),
+            source != .unidentified
+        else { return false }
+        if defined[port.guest?.id ?? ""]?.contains(where: { $0.mayBe(on: linuxBridge) }) == true { return true }
+        return complete.contains(source) ? false : nil
+    }
+
+    /// An unbound port as it should be; `nil` to delete it. Only the guest's last host says that it is gone. Any other
+    /// host that has the guest contradicts within the retention time, and is responsible from then on.
+    private func reviewed(_ old: Port, in topology: Topology) -> Port? {
+        guard var guest = old.guest else { return old }
+        let (exists, isOrphan) = (exists(old, in: topology), !nodes.contains(guest.host))
+        if guest.host == host { guest.interface = nil }
+        if exists == true {
+            // An inventory from before the deletion proves nothing.
+            if guest.deletedAt.map({ $0 < inventoryTime }) ?? isOrphan { (guest.deletedAt, guest.host) = (nil, host) }
+        } else if isOrphan || guest.host == host && exists == false {
+            let since = guest.deletedAt ?? timeOfDay
+            let retention = topology.bridges[old.path.device]?.guestRetentionSeconds ?? 0
+            if old.owner == GuestNIC.Source.unidentified.rawValue || Int(timeOfDay) - Int(since) >= retention {
+                return nil
+            }
+            guest.deletedAt = since
+        }
+        var port = old
+        port.guest = guest
+        return port
+    }
+}
+
+extension Port {
+    fileprivate func hasName(_ name: String) -> Bool {
+        path.name.lowercased() == name || aliases.contains { $0.lowercased() == name }
+    }
+}
+
+extension Topology {
+    fileprivate func holders(ofName name: String, on bridge: DevicePath) -> [Port] {
+        ports.ports(of: bridge).filter { $0.hasName(name) }
+    }
+}
