@@ -7,10 +7,26 @@ import Topology
 import Wire
 
 extension Agent {
+    /// The leases of a port in a topology that isn't in force yet, and may rename it.
+    package func leases(at path: PortPath, in next: Topology) -> [IPAddress] {
+        let fabric = fabric
+        guard let port = next.ports[path],
+            let old = fabric.port(ofKey: port.tunnelKey).flatMap({ fabric.topology.ports[fabric.path($0)] }),
+            port.isRenamed(from: old), case let found = leases(at: old.path), !found.isEmpty
+        else { return leases(at: path) }
+        return found
+    }
+
+    func follow(renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
+        if renamed.isEmpty { return }
+        moveLeases(of: renamed, replication)
+        // The collector can't tell whose an entry is once the old name is gone.
+        collector?.collectAll(now: monotonicNanoseconds())
+    }
+
     /// Moves DHCP leases to the new names of ports, because lease rows identify ports and bridges by a hash of the name.
     /// Every host does this before the new names take effect, so none has to wait for another.
-    func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
-        if renamed.isEmpty { return }
+    private func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
         let leases = Dictionary(grouping: state.givenAddresses, by: \.port)
         var entries = NewLogEntries()
         let now = monotonicNanoseconds()

@@ -41,10 +41,11 @@ extension Draft {
     private var deletedPorts: [Port] { changed.compactMap { $1 == nil ? topology[$0]?.as(Port.self) : nil } }
 
     var renamedPorts: [(old: Port, new: Port)] {
-        let deleted = deletedPorts
-        return deleted.isEmpty
-            ? []
-            : Port.renames(
-                deleted: deleted, created: changed.compactMap { topology[$0] == nil ? $1?.as(Port.self) : nil })
+        guard changed.contains(where: { $1 == nil }) else { return [] }
+        var deleted = DeletedPorts(deletedPorts.sorted { $0.path < $1.path })
+        let created = changed.compactMap { topology[$0] == nil ? $1?.as(Port.self) : nil }
+        return created.sorted { $0.path < $1.path }.compactMap { port in
+            deleted.takePredecessor(of: port).map { ($0, port) }
+        }
     }
 }

@@ -98,6 +98,7 @@ extension ClusterState {
         var rows = [RowKey: [UInt8]?]()
         var changesCluster: Bool { !rows.isEmpty }
         var isUndo = false
+        var deletedPorts = DeletedPorts()
         /// See ``Transaction/caller``.
         let caller: String?
         let nextTunnelKey: UInt32
@@ -287,13 +288,23 @@ extension ClusterState {
         var object = object
         if let rival = topology.rival(of: key) { return taken(key, rival.name) }
         if object.assignedKey != nil {
-            guard let assigned = before?.assignedKey ?? takeTunnelKey() else { return noTunnelKey(key) }
+            guard let assigned = before?.assignedKey ?? inheritedKey(of: object, &change) ?? takeTunnelKey() else {
+                return noTunnelKey(key)
+            }
             object.assignedKey = assigned
         } else {
             release(before)
         }
         set(key, object, before, &change)
         return nil
+    }
+
+    /// A renamed port keeps its tunnel key, by which tracked connections name it. That needs `originalName`, and so format 12.
+    private mutating func inheritedKey(of object: TopologyObject, _ change: inout Change) -> UInt32? {
+        guard let port = object.as(Port.self), let key = change.deletedPorts.takePredecessor(of: port)?.tunnelKey else {
+            return nil
+        }
+        return takenTunnelKeys.insert(key).inserted ? key : nil
     }
 
     private func taken(_ key: ObjectKey, _ kind: String) -> Outcome {
@@ -331,6 +342,7 @@ extension ClusterState {
         releasePorts(of: key, &change)
         for key in [key] + (cascade ? topology.cascade(of: key) : []) {
             let object = topology[key]
+            if let port = object?.as(Port.self) { change.deletedPorts.insert(port) }
             release(object)
             set(key, nil, object, &change)
         }

@@ -1,36 +1,41 @@
 // SPDX-License-Identifier: Apache-2.0
 
+/// A rename deletes a port and creates another. Only the two objects tell that, so the undo of a rename is one too.
 extension Port {
     /// `tenant/device/port` before the first rename.
-    var originalPath: String { "\(path.device.tenant)/\(originalName ?? path.localName)" }
+    package var originalPath: String { "\(path.device.tenant)/\(originalName ?? path.localName)" }
 
-    /// Pairs the deleted ports of a change with the new ports that are the same under another name.
-    ///
-    /// Only the objects tell, so this also finds the undo of a rename, and renames among several revisions.
-    package static func renames(deleted: [Port], created: [Port]) -> [(old: Port, new: Port)] {
-        if deleted.isEmpty || created.isEmpty { return [] }
-        var candidates = Dictionary(grouping: deleted.sorted { $0.path < $1.path }, by: \.originalPath)
-        return created.sorted { $0.path < $1.path }.compactMap { new in
-            guard new.kind == .bridge, new.peer == nil,
-                let index = candidates[new.originalPath]?.firstIndex(where: {
-                    $0.kind == .bridge && $0.attachment == new.attachment
-                }),
-                let old = candidates[new.originalPath]?.remove(at: index)
-            else { return nil }
-            return (old, new)
-        }
+    /// Whether this new port is a deleted one under another name.
+    package func isRenamed(from old: Port) -> Bool {
+        kind == .bridge && old.kind == .bridge && peer == nil && path != old.path && attachment == old.attachment
+            && originalPath == old.originalPath
+    }
+}
+
+/// The ports that one change has deleted. Each can be renamed once.
+package struct DeletedPorts {
+    private var byOriginalPath: [String: [Port]] = [:]
+
+    package init(_ ports: [Port] = []) { for port in ports { insert(port) } }
+
+    package mutating func insert(_ port: Port) { byOriginalPath[port.originalPath, default: []].append(port) }
+
+    package mutating func takePredecessor(of port: Port) -> Port? {
+        guard !byOriginalPath.isEmpty, let index = byOriginalPath[port.originalPath]?.firstIndex(where: port.isRenamed)
+        else { return nil }
+        return byOriginalPath[port.originalPath]?.remove(at: index)
     }
 }
 
 extension TopologyDifference {
+    /// The log gives a renamed port its old tunnel key, so this also works across several revisions.
     package var renamedPorts: [(old: Port, new: Port)] {
         guard portChanges.contains(where: { ($0.before?.originalName ?? $0.after?.originalName) != nil }) else {
             return []
         }
-        // A new port may have taken the old name already. It has another tunnel key.
-        let replaced = portChanges.filter { $0.before?.tunnelKey != $0.after?.tunnelKey }
-        return Port.renames(deleted: replaced.compactMap(\.before), created: replaced.compactMap(\.after)).filter {
-            $0.path != $1.path
+        var byKey = Dictionary(portChanges.compactMap(\.before).map { ($0.tunnelKey, $0) }) { first, _ in first }
+        return portChanges.compactMap(\.after).compactMap { new in
+            byKey.removeValue(forKey: new.tunnelKey).flatMap { new.isRenamed(from: $0) ? ($0, new) : nil }
         }
     }
 }

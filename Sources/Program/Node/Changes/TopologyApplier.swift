@@ -108,7 +108,7 @@ final class TopologyApplier: NodeService {
         let format = replica.withState { $0.format }
         var read: [PortPath: [IPAddress]] = [:]
         func leases(at port: PortPath) -> [IPAddress] {
-            if read[port] == nil { read[port] = agent.leases(at: port) }
+            if read[port] == nil { read[port] = agent.leases(at: port, in: stored) }
             return read[port] ?? []
         }
         var topology = stored.withOutside(on: agent.host).resolved(on: agent.host, leases: leases)
