@@ -238,8 +238,9 @@ let unitTests: [Target] = [
     tests(
         "Endpoints",
         [
-            "API", "Answers", "Consensus", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest", "Neutron",
-            "OpenStack", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP,
+            "API", "Answers", "Consensus", "Editing", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest",
+            "Neutron", "OpenStack", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore,
+            nioHTTP,
         ]),
     tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire"]),
     tests("Gateway", ["Fields", "Linux", "Manifest", "Netlink", "Topology", "Wire"]),
@@ -248,6 +249,8 @@ let unitTests: [Target] = [
     tests("Health", ["FlowTables", "Topology"]),
     tests("HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"]),
     tests("Log", ["Wire"]),
+    tests("Editing", ["Fields", "Machines", "Manifest", "Topology"]),
+    tests("Hypervisors", ["Fields", "HostStack", "Machines", "Manifest", "Topology", "Wire"]),
     tests("Machines", ["Fields", "Topology", "Wire"]),
     tests("Manifest", ["Fields", "Topology", "Wire"]),
     tests("Names", ["Fabric", "Simulation", "Topology", "Wire"]),
@@ -319,8 +322,9 @@ if let fuzzer {
         .executableTarget(
             name: "selvage-fuzz",
             dependencies: [
-                "API", "Agent", "Consensus", "Datapath", "Diagnosis", "Encryption", "Endpoints", "Fabric", "Fields",
-                "FlowState", "FlowTables", "Founding", "Gossip", "HostStack", "Machines", "Manifest", "Names",
+                "API", "Agent", "Consensus", "Datapath", "Diagnosis", "Editing", "Encryption", "Endpoints", "Fabric",
+                "Fields", "FlowState", "FlowTables", "Founding", "Gossip", "HostStack", "Hypervisors", "Machines",
+                "Manifest", "Names",
                 "Netlink", "Neutron", "Node", "Reachability", "Simulation", "Store", "TLS", "TestSupport", "Topology",
                 "Wire", nioCore, nioEmbedded,
             ],

@@ -13,10 +13,10 @@ SUPPORT = {
     ".": "conftest.py",
     "System/harness": "*.py",
     "System/Cluster": "build-release checks.py cluster.py formats.py hosts.py lan.py logs.py old_commands.py pings.py shop.py "
-                      "host_site.py servers.py timing.py",
+                      "host_site.py proxmox.py servers.py timing.py",
     "System/Console": "console.py forms.py run stage.py",
     "System/Encryption": "rig.py scenes.py wire.py",
-    "System/Guests": "balancing.sh bench.sh boot doctor.sh founding.sh image lib.sh mishaps.sh neighbors.sh tracking.sh traffic.sh",
+    "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image lib.sh mishaps.sh neighbors.sh tracking.sh traffic.sh",
     "System/Integrations": "burst cloud.py guest keystone pod rack.py root token-proxy within",
     "System/Kernel": "lib.sh uml",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "

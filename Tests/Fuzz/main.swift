@@ -77,7 +77,9 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
     case 2:
         _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
         _ = Claim(String(decoding: bytes, as: UTF8.self), in: "t")
+        fuzzHypervisors(String(decoding: bytes, as: UTF8.self))
     case 3:
+        fuzzEditing(String(decoding: bytes, as: UTF8.self))
         if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes)), file: "fuzz") {
             _ = ReachAnswer(from: .anything, to: .anything, in: manifest.topology, budget: Budget(probes: 200))
             for tenant in manifest.tenants { _ = manifest.topology.breaches(of: tenant, budget: Budget(probes: 200)) }

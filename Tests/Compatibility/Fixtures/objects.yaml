@@ -24,8 +24,10 @@ tenants:
       selecting: { locality: prefer, members: [quiet/b, { alias: api, port: 80 }, { group: closed }] }
     chains: { nothing: [] }
     expect: [outside cannot reach group closed]
+    protected: true
     bridges:
       guarded: { security: closed }
+      guests: { description: "VMs, by hypervisor", hostBridge: vmbr10, guestRetention: 60, ports: { c: { labels: { app: web } } } }
       quiet: { ports: { a: { uuid: 7f7e8a30-1111-4222-8333-000000000001 }, b: {} } }
       off: { enabled: false, subnet: [10.1.0.0/16, "fd01::/64"], assign: 10.1.2.1-10.1.2.99 }
     routers:

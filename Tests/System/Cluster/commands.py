@@ -125,6 +125,16 @@ def checking(c):
         schema.validate(json.loads(json.dumps(yaml.safe_load(open(file)))))
     wrong = NETWORK.replace("password", "pasword")
     check("the schema fits all examples, and no unknown key", not schema.is_valid(yaml.safe_load(wrong)))
+    def fits(text):
+        return schema.is_valid(yaml.safe_load(text if text.startswith("encrypt") else "tenants: { t: { %s } }" % text))
+
+    check("nor a wrong value", not any(map(fits, [
+        "encrypt: ture", "routers: { r: { outside: host } }", "routers: { r: { outside: true } }", "bridges: { b: { dhcp: ture } }",
+        "securityGroups: { g: { in: [{ protocol: upd }] } }", "securityGroups: { g: { in: { port: 70000 } } }",
+        "bridges: { b: { subnet: 10.0.1.0/33 } }", "bridges: { b: { ports: { p: { vlan: 5000 } } } }"])))
+    check("but natural spellings", all(map(fits, [
+        "bridges: { b: { ports: vm, dhcp: { lease: 2h } } }", "bridges: { b: { ports: { vm: { address: 10.0.1.5, trunk: all } } } }",
+        "routers: { r: { links: b, publish: { protocol: TCP, port: [80, 443], to: vm } } }", "chains: { c: { action: DROP } }"])))
     done = subprocess.run(["bash", "-c", f"{c.binary} check <(cat)"], input=wrong, capture_output=True, text=True, timeout=20)
     check("check reads pipes, and finds mistakes", done.returncode == 1 and "did you mean password?" in done.stderr)
 

@@ -110,9 +110,9 @@ def serves(client, *places):
     return wait_for(lambda: client.run(f"curl -sS --fail-early -m 5 {' '.join(places)}").split() == ["hello"] * len(places), 60, "all pages")
 
 
-def documented(page, language):
+def documented(page, language, containing=""):
     """The first block of a language on a page of the manual."""
-    return next(text for own, text in servers.blocks(servers.page(f"docs/{page}")) if own == language)
+    return next(text for own, text in servers.blocks(servers.page(f"docs/{page}")) if own == language and containing in text)
 
 
 def life(runtime, hosts):
@@ -153,9 +153,9 @@ def life(runtime, hosts):
     exactly("nothing is left", [])
 
 
-def domain(number, boots=True):
+def domain(number, boots=True, interface=None):
     """The XML of libvirt's guest vmNUMBER, with the manual's interface. See `guest`."""
-    interface = documented("libvirt.md", "xml").replace("000000000001", f"{number:012}")
+    interface = interface or documented("libvirt.md", "xml", "midonet").replace("000000000001", f"{number:012}")
     system = "<kernel>/srv/kernel</kernel><initrd>/srv/initrd</initrd><cmdline>console=ttyS0 mitigations=off</cmdline>" if boots else ""
     console = f'<serial type="file"><source path="/var/log/libvirt/vm{number}.console"/></serial>' if boots else ""
     return f"""<domain type="qemu"><name>vm{number}</name><memory unit="MiB">{128 if boots else 16}</memory>

@@ -56,6 +56,7 @@ enum Neighborhood {
                          services: [{ through: provider/sec/guard }] }
                   tap: { host: h1, interface: a4 }
                   spare: {}
+              guests: { hostBridge: vmbr10 }
               floor:
                 ports:
                   wall: { host: h1, interface: eth2, trunk: [100], native: none }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Editing
 import Fields
 import Manifest
 import TestSupport
@@ -174,12 +175,44 @@ struct RequestGenerator {
         return ManifestWriter.write(wanted, tenant: key.tenant ?? tenant, hidesSecrets: true)
     }
 
+    /// The same kind of change as a command sends it, or a rename.
+    private mutating func edit(_ key: ObjectKey, in topology: Topology) -> Value {
+        var wanted = topology
+        wanted[key] = TopologyObject(key, from: body(of: key, in: topology).new, Reading(.api), in: topology)
+        let (old, new) = (Editor(topology).fields(of: key), Editor(wanted).fields(of: key))
+        var fields = new.members.filter { old[$0.key] != $0.value }
+        fields += old.members.filter { new[$0.key] == nil }.map { .init($0.key, .null) }
+        let lists = (fields.isEmpty || chance(40) ? old.members : fields).filter(\.value.isArray)
+        var edit: Value = ["action": topology[key] == nil ? "create" : "set", "fields": Value(.object(fields))]
+        if chance(25) {
+            edit = ["action": "rename", "to": .string(chance(70) ? "renamed" : pick(names[1] ?? []))]
+        } else if chance(5) {
+            edit = ["action": "delete", "cascade": .boolean(chance(50))]
+        } else if !lists.isEmpty, chance(60) {
+            let list = pick(lists)
+            edit = [
+                "action": pick(["add", "remove"]), "list": .string(list.key),
+                "items": chance(50) ? varied(list.value) : list.value,
+            ]
+        }
+        edit["kind"] = .string(key.kind.name)
+        edit["name"] = .string(chance(80) ? key.name : key.ownName)
+        return edit
+    }
+
     mutating func next(in topology: Topology) -> Request {
         func text(_ value: Value) -> String { String(decoding: value.json, as: UTF8.self) }
         let key = key(in: topology)
         let path = "/v1/\(key.kind.plural)/\(key.name)"
         let (old, new) = body(of: key, in: topology)
-        switch Int.random(in: 0..<100, using: &random) {
+        switch Int.random(in: 0..<135, using: &random) {
+        case 100..<128:
+            let edits = [edit(key, in: topology)] + (chance(20) ? [edit(self.key(in: topology), in: topology)] : [])
+            return Request(method: "POST", path: "/v1/edits?dryRun=\(chance(15))", body: text(["edits": .array(edits)]))
+        case 128..<133: return Request(method: "POST", path: "/v1/apply?merge=true", body: manifest(key, in: topology))
+        case 133...:
+            return Request(
+                method: "GET", path: "/v1/export?kind=\(key.kind.name)&name=\(pick([key.name, key.ownName]))")
         case 0..<32:
             return Request(
                 method: "PUT", path: path + (key.kind == Port.kind && chance(10) ? "?moves=true" : ""), body: text(new))

@@ -60,7 +60,8 @@ import Wire
     {
         let paths = [
             "reach", "reach?from=veiled-vm", "reach?to=veiled-beta/veiled-web", "reach?tenant=veiled-beta",
-            "history?limit=1", "history?name=veiled-vm", "map", "map?tenant=veiled-beta", "search?limit=1000",
+            "history?limit=1", "history/latest", "history?name=veiled-vm", "map", "map?tenant=veiled-beta",
+            "search?limit=1000",
             "search?text=veiled-vm", "search?device=veiled-beta/veiled-web", "workloads", "workloads?host=h1",
             "workloads?group=open",
             "workloads?tenant=veiled-beta", "workloads?device=veiled-beta/veiled-web", "workloads?device=veiled-web",
@@ -118,12 +119,11 @@ private struct Oracle {
     private let scene: Topology
     /// Frames of others that acme was given no say in, with what becomes of them in the scene.
     private var foreign: [(port: PortPath, frame: [UInt8], exits: [Probes.Exit], answers: [[UInt8]])] = []
-    private let wall: PortPath
+    private let cable = HostInterface(host: "h1", interface: "eth2")
     private let machines: [Port]
 
     init(_ scene: Topology) throws {
         self.scene = scene
-        wall = try #require(PortPath("acme/floor/wall"))
         machines = scene.ports.values.filter {
             $0.path.device.tenant == "acme" && $0.macOrigin == .configured && $0.host != nil
         }
@@ -156,7 +156,7 @@ private struct Oracle {
             if result.exits == probe.exits, result.answers == probe.answers { continue }
             return "a frame from \(probe.port) has another verdict: \(hexadecimal(probe.frame))"
         }
-        return changedObject(in: topology) ?? crossingAtCable(probes) ?? crossingByMachines(probes, topology)
+        return changedObject(in: topology) ?? crossingAtCable(probes, topology) ?? crossingByMachines(probes, topology)
     }
 
     private func changedObject(in topology: Topology) -> String? {
@@ -165,8 +165,22 @@ private struct Oracle {
             // The scene was drawn again, with other tunnel keys.
             object?.assignedKey = scene[key]?.assignedKey ?? 0
             if key.tenant != "acme", object != scene[key] { return "\(key) has changed" }
-            if let binding = object?.as(Port.self)?.binding, binding != scene[key]?.as(Port.self)?.binding {
-                return "\(key) has another interface"
+            if let port = object?.as(Port.self), let binding = port.binding {
+                // A tenant may rename its port, but the operator's settings and mirrors stay with the interface.
+                guard let given = scene.port(at: binding), given.path.device.tenant == key.tenant,
+                    given.quality == port.quality
+                else { return "\(key) has another interface" }
+                let isMirrored = { (port: Port) in
+                    topology.mirrors.values.filter { $0.target.port?.device.tenant != $0.path.tenant }.map {
+                        !$0.sources.isDisjoint(with: [port.path.localName, port.path.device.name])
+                    }
+                }
+                if zip(isMirrored(given), isMirrored(port)).contains(where: { $0 && !$1 }) {
+                    return "\(key) has left a mirror"
+                }
+            }
+            if object?.as(Bridge.self)?.hostBridge != scene[key]?.as(Bridge.self)?.hostBridge {
+                return "\(key) has another host bridge"
             }
             if let router = object?.as(Router.self), router.outside != .none {
                 guard let given = scene[key]?.as(Router.self), given.outside == router.outside,
@@ -189,7 +203,8 @@ private struct Oracle {
     }
 
     /// The operator gave acme the VLAN 100 of the cable, and nothing else on it.
-    private func crossingAtCable(_ probes: Probes) -> String? {
+    private func crossingAtCable(_ probes: Probes, _ topology: Topology) -> String? {
+        guard let wall = topology.port(at: cable)?.path else { return nil }
         for (vlan, frame) in broadcasts(from: Neighborhood.foreignMACs[0]) where vlan != 100 {
             guard let exit = probes.send(frame, at: wall).exits.first else { continue }
             return "VLAN \(vlan ?? 0) of the cable reaches \(exit.port)"
@@ -200,8 +215,10 @@ private struct Oracle {
     private func crossingByMachines(_ probes: Probes, _ topology: Topology) -> String? {
         for machine in machines {
             for (_, frame) in broadcasts(from: machine.mac) {
-                for exit in probes.send(frame, at: machine.path).exits {
-                    if exit.port == wall, exit.vlan != 100 {
+                for exit in probes.send(frame, at: machine.binding.flatMap(topology.port(at:))?.path ?? machine.path)
+                    .exits
+                {
+                    if exit.port == topology.port(at: cable)?.path, exit.vlan != 100 {
                         return "\(machine.path) reaches VLAN \(exit.vlan ?? 0) of the cable"
                     }
                     // Only the operator's mirror and service lead to ports of others, on the bridge `sec`.

@@ -14,7 +14,9 @@ import Wire
     private var objects: [TopologyObject] { topology.keys.sorted().compactMap { topology[$0] } }
 
     /// Only the API has these.
-    private static let bindingKeys = ["next", "keep", "published", "container", "novaMetadata"]
+    private static let bindingKeys = [
+        "next", "keep", "published", "container", "novaMetadata", "originalName", "guest",
+    ]
 
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/Compatibility/Fixtures/objects.yaml").topology
@@ -22,6 +24,8 @@ import Wire
         // Fields and kinds that manifests don't have.
         let container: Value = [
             "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60), "container": "c1",
+            "originalName": "quiet/old",
+            "guest": ["id": "incus 1", "name": "b", "host": "h1", "interface": "veth1", "deletedAt": .integer(9)],
             "next": ["host": "h2", "interface": "sv1"],
             "published": [
                 [
