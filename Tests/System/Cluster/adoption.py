@@ -224,7 +224,7 @@ def search(lan):
 
 def many(lan):
     """The documented limit: COUNT guests start at once on one host."""
-    count = int(os.environ.get("COUNT", "500"))
+    count = int(os.environ.get("COUNT", "1023"))
     build(lan, 1, NETWORK.replace("10.0.1.0/24", "10.0.0.0/20"))
     guest = Guest(lan, 99, "template", "n1")
     for n in range(count):

@@ -228,6 +228,33 @@ import Wire
         ]
     }
 
+    /// A reusable token, a protected tenant, and a guest's port that keeps its tunnel key under a new name.
+    private static var commandsOfFormat12: [Transaction] {
+        func node(_ number: UInt64) -> NodeRecord {
+            NodeRecord(
+                id: NodeID(number), name: "n\(number)", role: .voter, peerAddress: "192.0.2.\(number):7420",
+                apiAddress: "192.0.2.\(number):7421", version: "0.5.0", format: 12)
+        }
+        let secret = [UInt8](repeating: 7, count: 32)
+        var (bridge, protection) = (Bridge(path: DevicePath(tenant: "guests", name: "lan")), Protection(of: "guests"))
+        (bridge.comment, bridge.hostBridge, bridge.guestRetentionSeconds, protection.isProtected) = (
+            "VMs", "vmbr10", 60, true
+        )
+        var (port, guest) = (Port(path: PortPath(device: bridge.path, name: "vm"), kind: .bridge), AdoptedNIC.blank)
+        (guest.id, guest.name, guest.host, guest.interface, guest.deletedAt) = ("libvirt 1", "vm", "n1", "vnet0", 2300)
+        (port.owner, port.guest, port.userLabels) = ("libvirt", guest, ["app": "web"])
+        var renamed = port
+        (renamed.path, renamed.originalName) = (PortPath(device: bridge.path, name: "www"), "lan/vm")
+        let operations: [[Transaction.Operation]] = [
+            [.putNode(node(1)), .setFormat(12)],
+            [.putToken(JoinToken(id: "t12", secretHash: secret, expires: 9000, role: nil, uses: 3))],
+            [21, 22].map { .join(token: "t12", secretHash: secret, node($0), Host(name: "n\($0)")) },
+            [.put(TopologyObject(bridge)), .put(TopologyObject(protection)), .put(.port(port))],
+            [.delete(port.key, cascade: false), .put(.port(renamed))],
+        ]
+        return operations.map { Transaction(time: 2300, operations: $0) }
+    }
+
     private static func entries(_ version: Int) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -241,7 +268,7 @@ import Wire
         let formats = [
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
-            (11, commandsOfFormat11),
+            (11, commandsOfFormat11), (12, commandsOfFormat12),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -281,7 +308,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -305,7 +332,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12]) func `this version still writes what earlier ones wrote`(
         _ version: Int
     )
         throws
