@@ -41,7 +41,7 @@ extension ChangeEndpoints {
                             try call.check(editor.reading)
                         }
                     }
-                    draft.keepsAuthors = onlyRenames
+                    draft.isRename = onlyRenames
                     return try Self.plan(editor, call, &draft)
                 })
         }

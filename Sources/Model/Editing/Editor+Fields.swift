@@ -66,6 +66,14 @@ extension Editor {
             key, from: value, reading, in: topology, onto: old.map { TopologyObject($0.content.withOnlyAPIFields) })
         object.keepSecrets(of: old)
         object.keepRecords(of: old)
+        if let before = old?.as(Port.self), before.security.isEmpty, let groups = object.as(Port.self)?.security,
+            !groups.isEmpty,
+            case let lost = topology.security(of: before).subtracting(groups), !lost.isEmpty
+        {
+            notes.append(
+                "\(key.name) now has groups of its own, and so leaves the bridge's default: \(lost.sorted().joined(separator: ", "))"
+            )
+        }
         result.put(object.content)
         if let before = old?.as(Bridge.self), let after = object.as(Bridge.self) {
             renumberGateways(from: before, to: after)

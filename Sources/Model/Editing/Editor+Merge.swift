@@ -59,23 +59,38 @@ extension Editor {
 
     private mutating func merge(_ fragment: Value, into key: ObjectKey) throws {
         try checkAccess(to: key)
-        var given = fragment
-        // As with `apply`, repeating a binding doesn't move a workload back after a migration.
-        let binding = given["host"]?.text.flatMap { host in
-            given["interface"]?.text.map { RunningState.Binding.bound(host: host, interface: $0) }
-        }
-        if binding != nil, binding == topology[key]?.as(Port.self)?.appliedBinding {
-            given.members.removeAll { $0.key == "host" || $0.key == "interface" }
-        }
+        let old = topology[key]
         let mistakes = reading.mistakes.count
         let merged = reading.resolvingNames(of: key.path.tenant, in: topology) {
-            ListEditor.merging(given, into: fields(of: key), keys: key.kind.editableKeys, scope(of: key))
+            ListEditor.merging(fragment, into: fields(of: key), keys: key.kind.editableKeys, scope(of: key))
         }
         guard reading.mistakes.count == mistakes else { return }
         try store(merged, at: key)
-        if binding != nil, var port = topology[key]?.as(Port.self) {
-            port.appliedBinding = binding
+        keepRunningState(of: old, at: key, despite: fragment)
+    }
+
+    /// As with `apply`, repeating a binding or a member's state doesn't undo a migration or a drain. See ``RunningState``.
+    private mutating func keepRunningState(of old: TopologyObject?, at key: ObjectKey, despite fragment: Value) {
+        if var port = topology[key]?.as(Port.self), fragment["host"] ?? fragment["interface"] != nil {
+            port.appliedBinding = port.binding.map { .bound(host: $0.host, interface: $0.interface) } ?? .unbound
+            if let old = old?.as(Port.self), old.appliedBinding == port.appliedBinding {
+                port.attachment = old.attachment
+                port.keepBindingSettings(of: old)
+                port.keepMAC(of: old)
+            }
             result.put(port)
+        } else if var pool = topology[key]?.as(Pool.self), let old = old?.as(Pool.self),
+            let members = fragment["members"]
+        {
+            let given =
+                TopologyObject(key, from: ["members": members], Reading(.manifest), in: topology).as(Pool.self)?
+                .appliedStates ?? [:]
+            let current = Dictionary(old.members.map { ($0.name, $0.state) }) { first, _ in first }
+            for (index, name) in pool.members.map(\.name).enumerated() where given[name] == old.appliedStates[name] {
+                pool.members[index].state = current[name] ?? pool.members[index].state
+            }
+            pool.appliedStates.merge(given) { _, new in new }
+            result.put(pool)
         }
     }
 }

@@ -20,7 +20,8 @@ extension Editor {
                 "give only the last part of the new name")
         }
         for monitor in topology.monitors(on: key) { result.delete(monitor) }
-        let renaming = Renaming(key, to: try newKey(key.kind, parent + own), in: topology)
+        let target = try newKey(key.kind, parent + own)
+        let (renaming, inverse) = (Renaming(key, to: target, in: topology), Renaming(target, to: key, in: topology))
         let before = topology
         let hasWorkloads = before.ports.values.contains { $0.path.device.tenant == key.tenant && $0.host != nil }
         for old in renaming.newKeys.keys { result.delete(old) }
@@ -31,6 +32,11 @@ extension Editor {
                 renaming.newKeys[oldKey] ?? oldKey, TopologyObject(old.content.exported(from: before)).value(.api)
             )
             let rewritten = renaming.rewriting(value, keys: oldKey.kind.type.keys, of: oldKey)
+            let selectsName =
+                key.kind == Port.kind && oldKey.tenant == key.tenant && old.as(Pool.self)?.selects(name: own) == true
+            if selectsName || inverse.rewriting(value, keys: oldKey.kind.type.keys, of: oldKey) != value {
+                notes.append("warning: \(oldKey) already names \(own), and now applies to it")
+            }
             guard newKey != oldKey || rewritten != value else { continue }
             let reading = Reading(.api)
             var new = TopologyObject(newKey, from: rewritten, reading, in: topology)
@@ -68,7 +74,7 @@ extension Editor {
         // A pool's `alias` selects by port name too, but may select other ports as well.
         if port.path.name != old.path.name,
             topology.pools.values(of: old.path.device.tenant).contains(where: {
-                $0.members.contains { $0.alias?.lowercased() == old.path.name.lowercased() }
+                $0.selects(name: old.path.name)
             })
         {
             port.aliases.insert(old.path.name)
@@ -88,6 +94,10 @@ extension Editor {
             )
         }
     }
+}
+
+extension Pool {
+    fileprivate func selects(name: String) -> Bool { members.contains { $0.alias?.lowercased() == name.lowercased() } }
 }
 
 /// The new names of one rename.

@@ -57,6 +57,11 @@ package struct Editor {
                     .invalid, key, "ports are objects of their own", "use selvage create port, set port and delete port"
                 )
             }
+            if path.root.name == "links", edit.action == .set, !Link.isWritten(at: key) {
+                throw MachineError(
+                    .invalid, key, "a bridge's links can't be replaced as a whole", "use selvage add and selvage remove"
+                )
+            }
             // In a new object an empty value is probably an unset shell variable, and the reader refuses the dangerous ones.
             try path.update(&value) { _ in member.value.isNull && edit.action == .set ? nil : member.value }
         }
@@ -88,9 +93,12 @@ package struct Editor {
         let editor = ListEditor(list, scope(of: key))
         try reading.resolvingNames(of: key.path.tenant, in: topology) {
             try path.update(&value) {
-                try edit.action == .add
-                    ? editor.adding(items, to: $0, before: edit.arguments["before"]?.text)
-                    : editor.removing(items, from: $0)
+                if edit.action == .add {
+                    return try editor.adding(items, to: $0, before: edit.arguments["before"]?.text)
+                }
+                let rest = try editor.removing(items, from: $0)
+                // The reader refuses null where no value means any, as in a rule that has lost its last port.
+                return rest == [] && !path.isRoot ? .null : rest
             }
         }
         if reading.mistakes.isEmpty { try store(value, at: key) }

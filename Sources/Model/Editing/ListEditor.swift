@@ -22,7 +22,10 @@ struct ListEditor {
         }
         var items = list?.items ?? []
         guard let position = id.map(items.index(ofID:)) ?? items.count else { throw noItem(id ?? "") }
-        var known = Set(canonical(Array(items[..<position]), quietly: true).flatMap { [$0.yaml, $0.withoutID.yaml] })
+        var known = Set(
+            canonical(Array(items.prefix(position + given.count)), quietly: true).flatMap {
+                [$0.yaml, $0.withoutID.yaml]
+            })
         let new = canonical(given).filter { known.insert($0.yaml).inserted }
         items.insert(contentsOf: new, at: position)
         return items.isEmpty ? list : .array(items)
@@ -118,13 +121,18 @@ struct ListEditor {
 
     private func positions(of given: [Value], in items: [Value]) throws -> Set<Int> {
         let hasIDs = key.inner.contains { $0.name == "id" }
-        let exact = Dictionary(zip(canonical(items, quietly: true).map(\.withoutID.yaml), 0...)) { _, last in last }
+        let exact = Dictionary(grouping: zip(canonical(items, quietly: true), 0...), by: \.0.withoutID.yaml).mapValues {
+            $0.map(\.1)
+        }
         let ids = Dictionary(items.indices.map { (items.id(at: $0), $0) }) { first, _ in first }
+        var seen: Set<String> = []
         return try Set(
             given.flatMap { spelled -> [Int] in
                 if hasIDs, let index = spelled.text.flatMap({ ids[$0] }) { return [index] }
                 let wanted = canonical([spelled], quietly: true)
-                if case let found = wanted.compactMap({ exact[$0.yaml] }), found.count == wanted.count { return found }
+                if case let found = wanted.compactMap({ exact[$0.yaml] }), found.count == wanted.count {
+                    return zip(wanted, found).flatMap { seen.insert($0.yaml).inserted ? $1 : [] }
+                }
                 let part = spelled.isObject ? spelled : wanted[0]
                 guard given.count == 1, !part.members.isEmpty else { throw noItem(spelled.words()) }
                 return [try position(ofItemWith: part, in: items)]

@@ -90,10 +90,10 @@ extension Form {
         var form = self
         form.read = { value, scope in
             let items = value.items.flatMap { item -> [Value] in
-                // More would exceed the limit of any such list, and the plain reader reports them.
-                guard let values = item[key]?.items, (2...256).contains(values.count), item.members.count < 16 else {
-                    return [item]
-                }
+                // Bounds how much the copies multiply the input. The plain reader refuses what isn't expanded.
+                guard let values = item[key]?.items, values.count > 1, item.members.count < 16,
+                    values.count * item.members.reduce(0, { $0 + ($1.key == key ? 0 : $1.value.items.count) }) <= 1024
+                else { return [item] }
                 return values.map { one in
                     var copy = item
                     copy[key] = one

@@ -89,7 +89,7 @@ extension TopologyObject {
             // Clients of version 0.2.0 drop the owner when they bind a port.
             if port.owner == nil, old.owner != nil { port.owner = old.owner }
             if port.originalName == nil, old.originalName != nil { port.originalName = old.originalName }
-            if port.guest == nil, old.guest != nil, port.owner != "none" { port.guest = old.guest }
+            if port.guest == nil, old.guest != nil { port.guest = old.guest }
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)
@@ -124,7 +124,7 @@ extension Port {
     }
 
     /// Keeps the MAC that was learned at the same interface, where none is configured.
-    mutating func keepMAC(of old: Port, isMoving: Bool = false) {
+    package mutating func keepMAC(of old: Port, isMoving: Bool = false) {
         guard let learnedAt = old.learnedAt, kind == old.kind, mac == Port.derivedMAC(for: path) else { return }
         if attachment != old.attachment, !isMoving { return }
         (mac, self.learnedAt) = (old.mac, attachment == old.attachment ? learnedAt : 0)

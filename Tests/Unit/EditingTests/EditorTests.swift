@@ -91,11 +91,21 @@ import Topology
         #expect(try topology.running("add port vm1 aliases www").merging(binding).ports[path] == port)
     }
 
+    @Test func `repeating an insertion or a merged member state changes nothing`() throws {
+        let rule: Value = ["list": "rules", "items": [["dscp": "7", "action": "drop"]], "before": "1"]
+        let once = try samples.edited("add", Chain.kind, "actions", rule)
+        #expect(try once != samples && once.edited("add", Chain.kind, "actions", rule) == once)
+        let fragment = "tenants: { home: { pools: { www: { members: { address: 10.0.1.11, state: up } } } } }"
+        let drained = try samples.merging(fragment).running("set pool home/www members.state=drain")
+        #expect(try drained.merging(fragment).pools == drained.pools)
+    }
+
     @Test(arguments: [
         ("remove chain conditions rules action=accept", "items of rules match"),
         ("remove security-group web in port=81", "has no item"),
         ("add bridge acme/web enabled false", "not a list"), ("set bridge acme/web dhcp.lease=1h", "has 3 items"),
         ("set router gw near=true", "matches 2 routers"), ("create port acme/wbe/x", "did you mean acme/web"),
+        ("remove security-group web in.4.port 53", "would let everything pass"),
         ("create router acme/web", "exists already"), ("rename port vm1 lab/vm1", "can't move"),
         ("rename host h1 h9", "can't be renamed"),
         ("create port acme/web/x security=", "would let everything pass"),

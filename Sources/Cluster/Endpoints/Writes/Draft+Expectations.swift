@@ -23,7 +23,6 @@ extension Draft {
         }
         if isValidated { return (after, []) }
         let changes = keys.map { ObjectChange(key: $0, before: topology[$0], after: after[$0]) }
-        let isUndo = operations.contains { if case .undoes = $0 { true } else { false } }
         return (
             after, Array(after.problems(after: TopologyDifference(changes), isUndo: isUndo).prefix(Problem.maxReported))
         )
@@ -53,7 +52,7 @@ extension Draft {
 
     mutating func signExpectations(by caller: Caller) {
         // An undo restores the author, unless that would let a tenant bind operators.
-        if keepsAuthors, caller.tenant == nil || caller.name == Topology.cluster { return }
+        if isUndo || isRename, caller.tenant == nil || caller.name == Topology.cluster { return }
         for (key, object) in changed where key.kind == Expectations.kind {
             guard var own = object?.as(Expectations.self), own.isByTenant != (caller.tenant != nil) else { continue }
             own.isByTenant.toggle()
@@ -75,8 +74,12 @@ extension Draft {
         for tenant in expectingTenants.sorted() {
             var found = node.forAnalysis(after).breaches(of: tenant)
             if !found.isEmpty, case let known = node.forAnalysis(topology).breaches(of: tenant) {
+                let (was, now) = (
+                    topology.expectations(of: tenant)?.claims ?? [], after.expectations(of: tenant)?.claims ?? []
+                )
                 found.removeAll { new in
-                    known.contains { $0.expectation == new.expectation && $0.isCertain == new.isCertain }
+                    let text = isRename ? zip(was, now).first { $1 == new.expectation }?.0 : new.expectation
+                    return known.contains { $0.expectation == text && $0.isCertain == new.isCertain }
                 }
             }
             draft.breaches += found

@@ -44,7 +44,7 @@ extension Draft {
         }
         guard collisions.isEmpty else { throw APIError(.conflict, collisions) }
         let changes = inverses.compactMap(\.self).filter { $0.before != $0.after }
-        keepsAuthors = true
+        isUndo = true
         for change in changes where change.after == nil { delete(change.key, cascade: false, for: call.caller) }
         for case let object? in changes.map(\.after) { put(object) }
         if part != nil { return changes }

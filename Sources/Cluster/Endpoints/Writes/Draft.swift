@@ -26,8 +26,10 @@ package struct Draft: Sendable {
     var bounds: [Transaction.Precondition] = []
     /// Whether the planner has validated the result, as the reader of a whole manifest does.
     package var isValidated = false
-    /// Whether expectations keep their authors, as in an undo or a rename.
-    package var keepsAuthors = false
+    /// Whether it restores objects as they were, with their authors.
+    var isUndo = false
+    /// Whether it only changes names. Expectations then keep their meaning and their authors.
+    package var isRename = false
     /// Whether the change deletes ports in use only if their tenant's ``Protection`` allows it.
     package var honorsProtection = false
     /// Set by a review: the topology after the change, unless the log will refuse that.

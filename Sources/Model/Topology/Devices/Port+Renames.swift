@@ -14,11 +14,16 @@ extension Port {
 
 /// The ports that one change has deleted. Each can be renamed once.
 package struct DeletedPorts {
+    /// Tenants can set `originalName`, and every node searches these lists when it applies the log.
+    private static let maxNamesakes = 8
     private var byOriginalPath: [String: [Port]] = [:]
 
     package init(_ ports: [Port] = []) { for port in ports { insert(port) } }
 
-    package mutating func insert(_ port: Port) { byOriginalPath[port.originalPath, default: []].append(port) }
+    package mutating func insert(_ port: Port) {
+        let name = port.originalPath
+        if byOriginalPath[name]?.count != Self.maxNamesakes { byOriginalPath[name, default: []].append(port) }
+    }
 
     package mutating func takePredecessor(of port: Port) -> Port? {
         guard !byOriginalPath.isEmpty, let index = byOriginalPath[port.originalPath]?.firstIndex(where: port.isRenamed)
