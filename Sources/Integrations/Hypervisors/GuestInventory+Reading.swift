@@ -6,7 +6,6 @@ import Glibc
 import Linux
 
 extension GuestInventory {
-    private static let maxFileBytes = 4 << 20
     private static let sockets: [(GuestNIC.Source, [String])] = [
         (.incus, ["/run/incus/unix.socket", "/var/lib/incus/unix.socket"]),
         (.lxd, ["/var/snap/lxd/common/lxd/unix.socket", "/var/lib/lxd/unix.socket"]),
@@ -17,13 +16,16 @@ extension GuestInventory {
     /// - Parameter thread: reads the files. `/etc/pve` is a FUSE file system, and may block.
     package static func read(host: String, on thread: SerialThread) async throws -> GuestInventory {
         var inventory = try await thread.run {
-            var inventory = GuestInventory()
-            inventory.add(.proxmox, Result { try proxmox(host: host) })
+            var (inventory, members) = (GuestInventory(), Set<String>())
+            inventory.add(.proxmox, Result { try proxmox(host: host, &members) })
+            inventory.proxmoxMembers = members
             inventory.add(.libvirt, Result { try libvirt() })
             return inventory
         }
         for (source, paths) in sockets {
-            guard let socket = paths.first(where: { access($0, W_OK) == 0 }) else { continue }
+            guard let socket = paths.first(where: { access($0, W_OK) == 0 }),
+                try await thread.run({ isDaemonRunning(source) })
+            else { continue }
             do { inventory.add(source, .success(try await incus(source, at: socket))) } catch {
                 inventory.add(source, .failure(error))
             }
@@ -40,10 +42,11 @@ extension GuestInventory {
     }
 
     /// The guests of all nodes: during a migration the file is still in the source's directory.
-    private static func proxmox(host: String) throws -> [GuestNIC]? {
+    private static func proxmox(host: String, _ members: inout Set<String>) throws -> [GuestNIC]? {
         guard let nodes = try entries(of: "/etc/pve/nodes") else { return nil }
         let words = try text(of: "/etc/pve/corosync.conf")?.split(whereSeparator: \.isWhitespace) ?? []
         let cluster = words.drop { $0 != "cluster_name:" }.dropFirst().first.map(String.init) ?? host
+        if !words.isEmpty { members = Set(nodes + [host]) }
         var nics: [GuestNIC] = []
         for directory in nodes.flatMap({ node in ["qemu-server", "lxc"].map { "/etc/pve/nodes/\(node)/\($0)" } }) {
             for file in try entries(of: directory) ?? [] where file.hasSuffix(".conf") {
@@ -69,6 +72,16 @@ extension GuestInventory {
         return nics
     }
 
+    /// Connecting to the socket would make systemd start a daemon that the operator has stopped.
+    private static func isDaemonRunning(_ source: GuestNIC.Source) -> Bool {
+        let name = source == .incus ? "incusd" : "lxd"
+        return RunningProcess.all.contains { process in
+            // The same program also runs as helpers, which have a subcommand or another title.
+            guard process.name == name, case let command = process.command else { return false }
+            return command.first?.hasSuffix(name) == true && command.dropFirst().first?.hasPrefix("-") != false
+        }
+    }
+
     private static func incus(_ source: GuestNIC.Source, at socket: String) async throws -> [GuestNIC] {
         let client = APIClient(.socket(socket), timeoutSeconds: 3)
         let response = try await client.call(
@@ -91,8 +104,9 @@ extension GuestInventory {
 
     /// `nil` if the file is gone. Other errors must not make a guest look deleted.
     private static func text(of file: String) throws -> String? {
-        let text = shortText(of: file, atMost: maxFileBytes)
-        if text == nil, errno != ENOENT, errno != EACCES { throw SystemError(errno, "read \(file)") }
-        return text
+        do { return String(decoding: try Data(contentsOf: URL(filePath: file)), as: UTF8.self) } catch {
+            if access(file, R_OK) < 0, [ENOENT, EACCES].contains(errno) { return nil }
+            throw error
+        }
     }
 }

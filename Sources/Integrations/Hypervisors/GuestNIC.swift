@@ -49,7 +49,32 @@ package struct GuestInventory: Sendable {
     /// Errors of hypervisors that run but can't be read.
     package var failures: [GuestNIC.Source: String] = [:]
 
+    /// The hosts of the Proxmox cluster; empty for a standalone host.
+    package var proxmoxMembers: Set<String> = []
+
     package init() {}
+
+    /// Adds what the existing ports of guests tell.
+    package func completed(by ports: [Port], on host: String) -> GuestInventory {
+        var inventory = self
+        var standaloneIDs: [[Substring]: String] = [:]
+        for port in ports {
+            guard let guest = port.guest, let source = port.owner.flatMap(GuestNIC.Source.init), source != .unidentified
+            else { continue }
+            if guest.host == host, !complete.contains(source), failures[source] == nil {
+                inventory.failures[source] = "it doesn't run"
+            }
+            let words = guest.id.split(separator: " ")
+            if source == .proxmox, words.count > 2, proxmoxMembers.contains(String(words[1])) {
+                standaloneIDs[Array(words[2...])] = guest.id
+            }
+        }
+        // Guests keep their ports when their standalone host forms a cluster.
+        for (index, nic) in nics.enumerated() where nic.source == .proxmox && !standaloneIDs.isEmpty {
+            inventory.nics[index].id = standaloneIDs[Array(nic.id.split(separator: " ").dropFirst(2))] ?? nic.id
+        }
+        return inventory
+    }
 }
 
 /// A guest's interface in a host bridge.

@@ -21,6 +21,8 @@ package struct GuestPorts: Sendable {
     /// The interfaces that have had their port. After a migration the old one lingers, and must not take the port back.
     private var connected: Set<GuestRelay> = []
     private var unpluggedSince: [PortPath: Double] = [:]
+    private var displacedSince: [BridgeMember: Double] = [:]
+    private var lastPlanned = 0.0
     private var defined: [String: [GuestNIC]] = [:]
     private var complete: Set<GuestNIC.Source> = []
     private var nodes: Set<String> = []
@@ -29,7 +31,12 @@ package struct GuestPorts: Sendable {
 
     package init(host: String) { self.host = host }
 
-    package var nextRelease: Double? { unpluggedSince.values.min().map { $0 + Self.releaseSeconds } }
+    package var nextRelease: Double? {
+        unpluggedSince.values.map { $0 + Self.releaseSeconds }.filter { $0 > lastPlanned }.min()
+    }
+
+    /// The interfaces whose port has been on another host for longer than a migration leaves them behind.
+    package var displaced: [BridgeMember] { displacedSince.filter { lastPlanned > $0.value + 30 }.map(\.key) }
 
     /// - Parameters:
     ///   - ports: all ports of guests, on any host.
@@ -46,13 +53,18 @@ package struct GuestPorts: Sendable {
             uniquingKeysWith: min)
         let byID = Dictionary(grouping: ports, by: \.guest?.id)
         var (connections, present): ([Step], Set<PortPath>) = ([], [])
-        let all = tracker.plugged
+        let (all, displaced) = (tracker.plugged, exchange(&displacedSince, with: [:]))
+        lastPlanned = now
         connected.formIntersection(all.map(\.relay))
         for plugged in all {
             guard let bridge = bridges[plugged.member.bridge] else { continue }
             let port = byID[plugged.nic.id]?.first { $0.path.device == bridge }
             if let port { present.insert(port.path) }
-            if port?.interface(on: host) == plugged.relay.boundName { connected.insert(plugged.relay) }
+            if port?.interface(on: host) == plugged.relay.boundName {
+                connected.insert(plugged.relay)
+            } else if port?.host != nil {
+                displacedSince[plugged.member] = displaced[plugged.member] ?? now
+            }
             if port.map({ updated($0, for: plugged, in: topology) != $0 }) ?? true {
                 connections.append(.connect(plugged, bridge))
             }
@@ -68,7 +80,7 @@ package struct GuestPorts: Sendable {
                 {
                     steps.append(.release(port.path))
                 }
-            } else if port.host == nil, reviewed(port, in: topology) != port {
+            } else if !isBoundOnNode(port), reviewed(port, in: topology) != port {
                 steps.append(.review(port.path))
             }
         }
@@ -92,7 +104,7 @@ package struct GuestPorts: Sendable {
             edit.release(HostInterface(host: host, interface: interface))
             try perform(.review(path), in: &edit)
         case .review(let path):
-            guard let port = edit.topology.ports[path], port.guest != nil, port.host == nil else { return }
+            guard let port = edit.topology.ports[path], port.guest != nil, !isBoundOnNode(port) else { return }
             if let kept = reviewed(port, in: edit.topology) { edit.put(kept) } else { edit.delete(port.key) }
         }
     }
@@ -113,7 +125,7 @@ package struct GuestPorts: Sendable {
         // The guest's name resolves too if the port has another, unless it would take a name from a neighbor.
         if let former = port.guest?.name, former != nic.name { port.aliases.remove(former) }
         if let name = nic.name, name != port.path.name, !port.aliases.contains(name), port.aliases.count < 16,
-            topology.holders(ofName: name, on: port.path.device).allSatisfy({ $0.guest?.deletedAt != nil })
+            topology.holders(ofName: name, on: port.path.device).isEmpty
         {
             port.aliases.insert(name)
         }
@@ -128,7 +140,8 @@ package struct GuestPorts: Sendable {
         let all = edit.topology.ports(of: bridge.path)
         let own = all.first { $0.guest?.id == nic.id }
         for var other in all where other.path != own?.path {
-            if other.guest?.deletedAt != nil, other.mac == nic.mac || nic.name.map(other.hasName) == true {
+            if other.guest?.deletedAt != nil, other.mac == nic.mac || own == nil && nic.name.map(other.hasName) == true
+            {
                 edit.delete(other.key)
             } else if other.mac == nic.mac, other.learnedAt != nil, other.guest != nil {
                 // What a hypervisor assigns counts more than what an unidentified guest has sent.
@@ -191,15 +204,17 @@ package struct GuestPorts: Sendable {
 
     /// Whether a hypervisor of this host has the port's NIC; `nil` if it can't be asked.
     private func exists(_ port: Port, in topology: Topology) -> Bool? {
-        guard let linuxBridge = topology.bridges[port.path.device]?.hostBridge,
-            let source = port.owner.flatMap(GuestNIC.Source.init),
-            source != .unidentified
-        else { return false }
+        guard let source = port.owner.flatMap(GuestNIC.Source.init) else { return nil }
+        guard let linuxBridge = topology.bridges[port.path.device]?.hostBridge, source != .unidentified else {
+            return false
+        }
         if defined[port.guest?.id ?? ""]?.contains(where: { $0.mayBe(on: linuxBridge) }) == true { return true }
         return complete.contains(source) ? false : nil
     }
 
-    /// An unbound port as it should be; `nil` to delete it. Only the guest's last host says that it is gone. Any other
+    private func isBoundOnNode(_ port: Port) -> Bool { port.host.map(nodes.contains) == true || port.next != nil }
+
+    /// The port of a stopped guest as it should be; `nil` to delete it. Only the guest's last host says that it is gone. Any other
     /// host that has the guest contradicts within the retention time, and is responsible from then on.
     private func reviewed(_ old: Port, in topology: Topology) -> Port? {
         guard var guest = old.guest else { return old }
@@ -217,6 +232,7 @@ package struct GuestPorts: Sendable {
             guest.deletedAt = since
         }
         var port = old
+        if port.host != nil { port.advance() }
         port.guest = guest
         return port
     }

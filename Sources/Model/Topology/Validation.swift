@@ -230,6 +230,11 @@ extension Topology {
                 port.path, "has an owner, but no machine",
                 remedy: "set owners only on bridges' ports that aren't linked")
         }
+        if port.guest != nil, port.owner == nil {
+            found.add(
+                port.path, "belongs to a guest on a host bridge, and needs its owner",
+                remedy: "change its other keys with selvage set")
+        }
         if !port.services.isEmpty { checkServices(of: port, &found) }
         if port.uplink != nil { checkUplink(of: port, &found) }
         if port.segment != nil { checkSegment(of: port, &found) }

@@ -11,7 +11,7 @@ import time
 from checks import check, refused
 from cluster import wait_for
 from lan import FAR, answers, ask, connect, host_address, main, say, sh, socket_at
-from proxmox import Guest, mount_configuration
+from proxmox import Guest, create_cluster, mount_configuration
 
 NETWORK = """
 tenants:
@@ -24,7 +24,7 @@ tenants:
 
 
 def build(lan, count, network=NETWORK, bridges=("vmbr10",)):
-    mount_configuration(lan)
+    mount_configuration(lan, is_clustered=count > 1)
     lan.build(count)
     lan.apply(network)
     wait_for(lambda: all("alias selvage" in sh(host, f"ip link show {name}") for host in lan.hosts for name in bridges), 20, "the bridges")
@@ -113,7 +113,8 @@ def identity(lan):
     check("a guest with its MAC is refused", lan.alarm("n1", "host-bridge", "belongs to shop/lan/db") and "host" not in ports(lan)["db"])
     check("an unidentified interface gets a new port", stranger.lease() and ports(lan)["tap102i0"]["owner"] == "host-bridge")
 
-    created = ports(lan)["tap102i0"]["created"]
+    created = {name: port["created"] for name, port in ports(lan).items()}
+    create_cluster()
     lan.kill("n1")
     victim.start()
     late = Guest(lan, 105, "late", "n1").start()
@@ -121,9 +122,13 @@ def identity(lan):
     check("without a node, new guests don't reach each other", ask(late.place, victim.address, 80) is None)
     lan.start("n1")
     check("the next node adopts them", answers("db", client.place, victim.address, 80))
-    check("and keeps the unidentified one", answers("stranger", client.place, stranger.address, 80) and ports(lan)["tap102i0"]["created"] == created)
+    check("and keeps the unidentified one", answers("stranger", client.place, stranger.address, 80))
+    check("forming a Proxmox cluster replaces no port", all(ports(lan)[name]["created"] == revision for name, revision in created.items()))
     stranger.stop()
-    until(lambda: "tap102i0" not in ports(lan), "whose port ends with its interface")
+    until(lambda: "tap102i0" not in ports(lan), "an unidentified port ends with its interface")
+    sh(host, "ip address add 192.168.9.1/24 dev vmbr10; ip link set vmbr10 up")
+    lan.alarm("n1", "host-bridge", "192.168.9.1")
+    until(lambda: ",UP" not in sh(host, "ip link show vmbr10"), "a host bridge that gets an address stays closed")
 
 
 def datagram(source, destination, address, text):

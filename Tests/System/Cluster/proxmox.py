@@ -10,11 +10,16 @@ import hosts
 from lan import serve, sh
 
 
-def mount_configuration(lan):
+def mount_configuration(lan, is_clustered):
     """Gives this mount namespace an /etc with a pve directory."""
     subprocess.run(["cp", "-a", "/etc", lan.directory], stderr=subprocess.DEVNULL, check=False)
     subprocess.run(["mount", "--bind", f"{lan.directory}/etc", "/etc"], check=True)
     Path("/etc/pve/nodes").mkdir(parents=True)
+    if is_clustered:
+        create_cluster()
+
+
+def create_cluster():
     Path("/etc/pve/corosync.conf").write_text("totem {\n  cluster_name: rack\n}\n")
 
 

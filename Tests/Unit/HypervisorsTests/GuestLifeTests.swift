@@ -38,9 +38,8 @@ private struct HypervisorRack {
 
     mutating func plug(_ guest: Int, on host: Int) {
         index += 1
-        let name = (0...).lazy.map { "vnet\($0)" }.first { name in
-            !guests.contains { $0.interfaces[host]?.name == name }
-        }
+        let taken = guests.compactMap { $0.interfaces[host]?.name }
+        let name = (0...taken.count).map { "vnet\($0)" }.first { !taken.contains($0) }
         guests[guest].interfaces[host] = BridgeMember(bridge: "vmbr10", name: name ?? "", index: index)
     }
 

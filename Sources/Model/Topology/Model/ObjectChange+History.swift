@@ -61,6 +61,7 @@ extension ObjectChange {
                 port.keepBindingSettings(of: now)
             }
             port.keepMAC(of: now)
+            if now.guest != nil { port.guest = now.guest }
             return TopologyObject(port)
         }
         guard [after, before].contains(where: { updated($0)?.value(.api) == current?.value(.api) }) else { return nil }

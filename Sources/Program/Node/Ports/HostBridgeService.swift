@@ -128,14 +128,15 @@ private struct GuestReconciler: Reconciler {
         let (members, survey, bridgeAlarms) = try await service.thread.run { try service.writeBridges(of: topology) }
         hasOwnLinks = survey.hasOwnLinks || topology.bridges.values.contains { $0.hostBridge != nil }
         let relays = Dictionary(grouping: survey.relays, by: \.guestIndex)
-        tracker.see(members, now: now) { relays[$0.index]?.first.flatMap { port(of: $0, in: topology) } }
+        tracker.see(members, now: now) { [self] in relays[$0.index]?.first.flatMap { port(of: $0, in: topology) } }
         // Before anything that may wait: an unplugged interface may be in another bridge already.
         var relayAlarms = try await writeRelays(topology)
         let needsInventory =
             !members.isEmpty || ports.contains { $0.host == nil || $0.interface(on: service.name) != nil }
         if needsInventory, now >= tracker.nextPoll {
             let before = tracker.plugged
-            tracker.identify(by: try await .read(host: service.name, on: service.thread), now: now)
+            let inventory = try await GuestInventory.read(host: service.name, on: service.thread)
+            tracker.identify(by: inventory.completed(by: ports, on: service.name), now: now)
             if tracker.plugged != before { relayAlarms = try await writeRelays(topology) }
         }
         // A pair that can't be finished is created and removed in each pass, which triggers the next.
@@ -216,8 +217,14 @@ private struct GuestReconciler: Reconciler {
         let reason =
             failure.map { "\($0) can't be asked whose it is: \($1)" } ?? "two guests have its name or its identity"
         let remedy = failure.map { "start or repair \($0.key)" } ?? "give each guest its own UUID and interface name"
-        return tracker.overdue(now: now).map {
-            Alarm(.hostBridge, about: $0.name, "\($0.name) gets no port: \(reason)", remedy: remedy)
+        let displaced = planner.displaced.map {
+            Alarm(
+                .hostBridge, about: $0.name, "\($0.name) has lost its port to the same guest on another host",
+                remedy: "stop one of them, or give the copy its own UUID")
         }
+        return displaced
+            + tracker.overdue(now: now).map {
+                Alarm(.hostBridge, about: $0.name, "\($0.name) gets no port: \(reason)", remedy: remedy)
+            }
     }
 }

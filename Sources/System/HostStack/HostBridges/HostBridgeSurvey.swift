@@ -25,6 +25,12 @@ package struct HostBridgeSurvey: Sendable {
 
     package var relays: [GuestRelay] { links.all.compactMap(GuestRelay.init(peer:)) }
 
+    /// Whether the node must keep a former host bridge closed. If it also has a NIC, the host may depend on it.
+    func hasOnlyGuests(_ name: String) -> Bool {
+        let members = members(of: name)
+        return !members.isEmpty && members.allSatisfy(leadsToGuest)
+    }
+
     /// Why a name can't be a `hostBridge` here. The reason continues a sentence that begins with the name.
     package func refusal(of name: String) -> String? {
         guard let bridge = links[name] else { return nil }

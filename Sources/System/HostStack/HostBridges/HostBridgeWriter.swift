@@ -32,7 +32,10 @@ package struct HostBridgeWriter: Sendable {
         for link in survey.links.all where link.isHostBridge && mtus[link.name] == nil {
             let isUsedByHost = survey.refusal(of: link.name) != nil
             // Without the bridge its guests would reach the host, and an undo couldn't reconnect them.
-            guard isUsedByHost || survey.members(of: link.name).isEmpty else {
+            if isUsedByHost ? survey.hasOnlyGuests(link.name) : !survey.members(of: link.name).isEmpty {
+                if link.has(.up) {
+                    DroppedErrors.unlessGone("guests reach each other without ports") { try route.setDown(link.name) }
+                }
                 guarded.insert(link.name)
                 continue
             }
