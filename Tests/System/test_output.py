@@ -32,13 +32,13 @@ tenants:
     routers:
       gw: { links: [{ bridge: lan }, { bridge: data }], outside: hosts, inbound: ban, publish: [{ port: 80, pool: www }] }
     expect: [lan/box cannot reach data]
-  blog: { bridges: { lan: { ports: [vm2] } } }
+  blog: { bridges: { lan: { ports: [vm2, vm3] } } }
 """
 
 LAB = """
 lab:
   hosts: [h1, h2, h3]
-  machines: { shop/lan/vm: { host: h3 }, shop/lan/box: { host: h1 } }
+  machines: { shop/lan/vm: { host: h3, address: 10.0.1.11/24 }, shop/lan/box: { host: h1, address: 10.0.1.12/24 } }
 tenants:
   shop:
     securityGroups: { web: { in: [{ id: ping, protocol: icmp }, { id: http, protocol: tcp, port: 80 }] } }
@@ -108,7 +108,7 @@ def test_reach_is_brief_and_fits_the_terminal(shop, cluster):
     assert rows(shop("reach --to sql"))[1].startswith("group shop/web shop/data/sql tcp 5432")
     assert "group shop/web " not in shop("reach --from vm --to sql")
     assert rows(shop("reach --from outside --to vm"))[1].startswith("outside except 198.51.100.10 shop/lan/vm tcp 80")
-    assert "all of shop " in shop("reach --to outside")
+    assert "all of blog/lan " in shop("reach --tenant blog")
     assert "shop/lan/box as any free address" in shop("reach --from box")
     reach = ["reach", "--socket", cluster.socket("n1")]
     assert max(map(len, on_terminal(70, *reach))) <= 70 < max(map(len, shop("reach").splitlines()))

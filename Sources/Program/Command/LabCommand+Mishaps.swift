@@ -56,7 +56,7 @@ extension LabCommand {
 
                     selvage lab clock h1 --behind 10m
                     selvage lab clock h1,h2,h3 --ahead 5y
-                    selvage lab clock h1                     right again
+                    selvage lab clock h1    # restore the clock
                 """)
         @OptionGroup var options: Options
         @Argument(help: "The hosts, with commas between them.") var hosts: String

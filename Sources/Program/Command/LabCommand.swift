@@ -18,7 +18,7 @@ struct LabCommand: AsyncParsableCommand {
                 selvage lab up cluster-examples/two-tenants.yaml
                 selvage lab check
                 selvage lab exec acme/web/vm1 -- ping 10.0.2.21
-                selvage lab kill h1                  and see what goes on
+                selvage lab kill h1
                 selvage lab partition h1 h2,h3
                 selvage lab down
             """,
