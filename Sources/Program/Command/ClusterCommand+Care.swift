@@ -27,7 +27,7 @@ extension ClusterCommand {
             @OptionGroup var output: OutputOptions
             @Argument(help: "The file; - is standard output.") var file: String
             @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
-            @OptionGroup(title: "Connection") var client: ClientOptions
+            @OptionGroup var client: ClientOptions
 
             func perform() async throws {
                 let isPiped = FileArgument.isStandardOutput(file)

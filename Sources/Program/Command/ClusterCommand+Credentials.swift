@@ -37,7 +37,7 @@ extension ClusterCommand {
         @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
         @Option(help: "Days until the client's certificate expires.") var days = 365
         @Option(help: "Directory for the files; - prints key, certificate and CA as one PEM bundle.") var out = "."
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             if let revoke {
@@ -185,7 +185,7 @@ extension ClusterCommand {
                 commandName: "list", abstract: "List the keys, without their secrets.",
                 discussion: "    selvage cluster keys list")
             @OptionGroup var output: OutputOptions
-            @OptionGroup(title: "Connection") var client: ClientOptions
+            @OptionGroup var client: ClientOptions
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
@@ -221,7 +221,7 @@ extension ClusterCommand {
                     "Print a token for selvage remote add. It contains the key, the CA's fingerprint and the voters' addresses."
             )
             var token = false
-            @OptionGroup(title: "Connection") var client: ClientOptions
+            @OptionGroup var client: ClientOptions
 
             func perform() async throws {
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
@@ -268,7 +268,7 @@ extension ClusterCommand {
                 discussion: "    selvage cluster keys delete ci")
             @OptionGroup var output: OutputOptions
             @Argument(help: "Its name.") var name: String
-            @OptionGroup(title: "Connection") var client: ClientOptions
+            @OptionGroup var client: ClientOptions
 
             func perform() async throws {
                 try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")

@@ -114,7 +114,7 @@ extension ClusterCommand {
         @Option(help: "How many nodes may join with the token.") var uses = 1
         @Flag(help: "List the tokens.") var list = false
         @Option(help: "Revoke a token, given by its ID or its whole text.") var delete: String?
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             if let delete {

@@ -33,7 +33,7 @@ struct ClusterCommand: AsyncParsableCommand {
             commandName: "list", abstract: "List the nodes.",
             discussion: "    selvage cluster list")
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws { try await Self.show(nil, client, output) }
 
@@ -80,7 +80,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 """)
         @OptionGroup var output: OutputOptions
         @Flag(help: "Also end with 1 if a node isn't up, or can't be relied on.") var strict = false
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
@@ -124,7 +124,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the node doesn't answer.") var force = false
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client, output) }
     }
@@ -136,7 +136,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client, output) }
     }
@@ -154,7 +154,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @Argument(help: "The node.") var node: String
         @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
@@ -202,7 +202,7 @@ struct ClusterCommand: AsyncParsableCommand {
             discussion: "    selvage cluster transfer n2")
         @OptionGroup var output: OutputOptions
         @Argument(help: "The new leader. Default: the voter with the most recent log.") var node: String?
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             let answer: [String: String] = try await client.value(
@@ -225,7 +225,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
         @Flag(help: "Proceed even if some nodes don't answer.") var force = false
         @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func perform() async throws {
             try confirm("Finish the upgrade? No node can go back to the previous version.", yes)

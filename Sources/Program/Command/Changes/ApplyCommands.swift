@@ -58,7 +58,7 @@ struct ApplyCommand: ReportingCommand {
             """)
     @OptionGroup var manifest: ManifestOptions
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws { try change.report(try await manifest.send(to: client, query: change.query)) }
 }
@@ -74,7 +74,7 @@ struct DiffCommand: ReportingCommand {
             """)
     @OptionGroup var manifest: ManifestOptions
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let plan: PlanAnswer

@@ -24,7 +24,7 @@ struct EditorCommand: ReportingCommand {
     @Option(help: .init("Continue with the text that an earlier attempt left.", valueName: "file"), completion: .file())
     var resume: String?
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let (name, current) = try await load()

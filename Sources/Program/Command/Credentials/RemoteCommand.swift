@@ -33,7 +33,7 @@ struct RemoteCommand: AsyncParsableCommand {
         @Argument(help: "The output of selvage cluster keys create --token; - reads standard input.") var token: String?
         @Flag(help: "Replace an existing remote of this name.") var replace = false
         @OptionGroup var output: OutputOptions
-        @OptionGroup(title: "Connection") var client: ClientOptions
+        @OptionGroup var client: ClientOptions
 
         func validate() throws {
             if !isValidName(name) { throw ValidationError("the first argument is the remote's name: \(nameRule)") }

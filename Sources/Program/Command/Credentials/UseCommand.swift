@@ -17,7 +17,7 @@ struct UseCommand: ReportingCommand {
     @Argument(help: "A remote (selvage remote add).") var name: String?
     @Flag(help: "Forget the choice.") var local = false
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func validate() throws {
         let choices = [name != nil, client.remote != nil, client.server != nil, local].count { $0 }

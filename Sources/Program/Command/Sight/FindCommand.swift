@@ -17,7 +17,7 @@ struct FindCommand: ReportingCommand {
     @Argument(help: "The text to look for.") var text: String
     @Option(help: "Only this tenant's objects.") var tenant: String?
     @OptionGroup var output: OutputOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let mac = Reading(.manifest).read(.mac, .string(text), "", "")
