@@ -5,7 +5,7 @@ import Simulation
 import Topology
 import Wire
 
-/// Announcements for containers. One that replaces another may have its address with a new MAC, and neighbors would send to the
+/// Announcements for containers and adopted guests. One that replaces another may have its address with a new MAC, and neighbors would send to the
 /// old MAC for half a minute. Runtimes announce nothing, so each host tells its own ports.
 extension Agent {
     /// The frames for each of this host's ports after a change.
@@ -13,7 +13,8 @@ extension Agent {
         -> [ContainerAnnouncement]
     {
         let started = difference.portChanges.lazy.compactMap { change -> Port? in
-            guard let port = change.after, port.owner != nil, port.keep != nil, port.macOrigin == .configured,
+            guard let port = change.after, port.owner != nil, port.keep != nil || port.guest != nil,
+                port.macOrigin == .configured,
                 change.before?.mac != port.mac || change.before?.addresses != port.addresses
             else { return nil }
             return port

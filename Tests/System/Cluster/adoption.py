@@ -213,7 +213,7 @@ def search(lan):
             guest.change(firewall=not guest.firewall)
         elif action == "flush":
             sh(lan.places[guest.host], "nft flush ruleset")
-            wait_for(lambda guest=guest: sh(lan.places[guest.host], "nft list chain bridge selvage_guests slow_protocols"), 20, "the repair")
+            wait_for(lambda guest=guest: sh(lan.places[guest.host], "nft list chain bridge selvage_guests link_local"), 20, "the repair")
         else:
             lan.kill(guest.host)
             restarted = [other for other in guests if other.running and other.host == guest.host and dice.random() < 0.7]

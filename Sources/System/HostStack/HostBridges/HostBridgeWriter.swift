@@ -63,24 +63,26 @@ package struct HostBridgeWriter: Sendable {
     }
 
     /// A second barrier for the two ways past a bridge that is down: somebody brings it up while no node runs, or a guest
-    /// sends IP to the address of LACP, which every Linux bridge passes to the host.
+    /// sends IP to a link-local MAC. Linux bridges pass such frames to the host, and so do Proxmox's firewall bridges.
     private mutating func writeGuards(of bridges: Set<String>) {
         let (table, prerouting, input): (_, UInt32, UInt32) = (Self.guardTable, 0, 1)
         var chains: [String: [NetlinkMessage]] = [:]
-        func drop(_ name: String, at hook: UInt32, _ matches: [NFTMatch]) {
+        func drop(_ name: String, at hook: UInt32, _ rules: [[NFTMatch]]) {
             guard !unsupportedGuards.contains(name) else { return }
-            chains[name] = [
-                table.chain(name, hook: hook, priority: -400), table.rule(in: name, matches, accepts: false),
-            ]
+            chains[name] =
+                [table.chain(name, hook: hook, priority: -400)] + rules.map { table.rule(in: name, $0, accepts: false) }
         }
         for name in bridges {
-            drop("closed_" + name, at: prerouting, [NFTMatch(.inputBridgeName, bytes: name.utf8 + [0])])
+            drop("closed_" + name, at: prerouting, [[NFTMatch(.inputBridgeName, bytes: name.utf8 + [0])]])
         }
         if !bridges.isEmpty {
-            let isToLACP = NFTMatch(.linkHeader(offset: 0), bytes: [0x01, 0x80, 0xc2, 0, 0, 0x02])
+            let isLinkLocal = NFTMatch(
+                .linkHeader(offset: 0), bytes: [0x01, 0x80, 0xc2, 0, 0, 0], mask: [0xff, 0xff, 0xff, 0xff, 0xff, 0xf0])
+            // IPv4, ARP, IPv6 and VLAN tags. STP, LACP, LLDP and 802.1X of the host's other bridges pass.
+            let types: [UInt16] = [0x0800, 0x0806, 0x86dd, 0x8100, 0x88a8]
             drop(
-                "slow_protocols", at: input,
-                [isToLACP, NFTMatch(.linkHeader(offset: 12), bytes: [0x88, 0x09]).negated])
+                "link_local", at: input,
+                types.map { [isLinkLocal, NFTMatch(.linkHeader(offset: 12), $0.bigEndian, mask: .max)] })
         }
         for (name, error) in Self.write(chains, to: table)
         where [ENOENT, EOPNOTSUPP].contains((error as? SystemError)?.code) {
@@ -142,7 +144,7 @@ package struct HostBridgeWriter: Sendable {
         return index
     }
 
-    /// Makes a table have exactly these chains. A chain's name determines its one rule. Returns the errors by chain.
+    /// Makes a table have exactly these chains. A chain's name determines its rules. Returns the errors by chain.
     private static func write(_ chains: [String: [NetlinkMessage]], to table: NFTables.Table) -> [String: any Error] {
         var failures: [String: any Error] = [:]
         do {
@@ -152,7 +154,8 @@ package struct HostBridgeWriter: Sendable {
                 if found != nil { try tables.commit([table.message(.deleteTable)], "remove the table \(table)") }
                 return [:]
             }
-            for name in Set(chains.keys).union((found ?? [:]).keys) where chains[name] == nil || found?[name] != 1 {
+            for name in Set(chains.keys).union((found ?? [:]).keys)
+            where chains[name].map({ $0.count - 1 }) != found?[name] {
                 let deletion = found?[name] == nil ? [] : [table.message(.deleteChain, chain: name)]
                 do {
                     try tables.commit(
