@@ -77,7 +77,8 @@ struct ListEditor {
             identifying.isEmpty ? item.withoutID.yaml : Value.array(identifying.map { item[$0] ?? .null }).yaml
         }
         var items = current
-        var positions = Dictionary(zip(canonical(current, quietly: true).map(identity), 0...)) { first, _ in first }
+        let known = canonical(current, quietly: true)
+        var positions = Dictionary(zip(known.map(identity), 0...)) { first, _ in first }
         let ids = Dictionary(current.indices.map { (current.id(at: $0), $0) }) { first, _ in first }
         var merged: Set<Int> = []
         for spelled in given {
@@ -87,6 +88,8 @@ struct ListEditor {
                     if let index = ids[id] { items[index] = item } else { items.append(item) }
                 } else if let index = positions[identity(item)] {
                     guard !identifying.isEmpty, spelled.isObject, merged.insert(index).inserted else { continue }
+                    // A shorthand such as `defaultOnly` would conflict with the key that it is stored as.
+                    if index < known.count, known[index].yaml == item.yaml { continue }
                     items[index] = Self.merging(spelled, into: items[index], keys: key.inner, scope)
                 } else {
                     positions[identity(item)] = items.count

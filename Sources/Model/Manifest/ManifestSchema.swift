@@ -67,7 +67,8 @@ package enum ManifestSchema {
             types.append("integer")
             schema["minimum"] = range.map { .integer($0.lowerBound) }
             schema["maximum"] = range.map { .integer($0.upperBound) }
-        } else if key.accepts(.integer(6)) {
+        } else if [6, 200].contains(where: { key.accepts(.integer($0)) }) {
+            // Text that may be a number: a protocol, a port or an HTTP status.
             types.append("number")
             schema["minimum"] = .integer(0)
             schema["maximum"] = [255, 65_535].first { !key.accepts(.integer($0 + 1)) }.map(Value.integer)

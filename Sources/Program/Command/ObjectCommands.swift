@@ -52,7 +52,7 @@ struct DeleteCommand: ReportingCommand {
     @Argument(help: "The object.", completion: .objectNames) var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
     @Flag(help: "Show the changes without applying them.") var dryRun = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let kind = try Objects.kind(kind)
@@ -82,7 +82,7 @@ struct ExportCommand: ReportingCommand {
     @Option(help: "Only this tenant's devices.") var tenant: String?
     @Flag(help: "Include ports with an owner, as ordinary ports.") var managed = false
     @Flag(help: "Read the node's local state.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         var query = stale ? [("stale", "true")] : []

@@ -1,6 +1,22 @@
 #!/usr/bin/python3
 """Debian 13's Incus and libvirt, which only name a `hostBridge`.   hypervisors.py BINARY"""
-from rack import INSTALL, SERVE, TINY, address, boot, check, documented, domain, each, finish, found, ports, prepare, serves, wait_for
+from rack import (
+    INSTALL,
+    SERVE,
+    TINY,
+    address,
+    boot,
+    check,
+    documented,
+    domain,
+    each,
+    finish,
+    found,
+    ports,
+    prepare,
+    serves,
+    wait_for,
+)
 
 NETWORK = """
 tenants:

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import FoundationEssentials
 import Manifest
 import Store
@@ -106,6 +107,9 @@ import Wire
             return "the answer names \(name): \(answer.text)"
         }
         guard answer.status >= 400, sent.contains("veiled") else { return nil }
+        // A name that the tenant gave to its own object by a rename is no secret.
+        let own = history.flatMap { (try? json($0.body))?["edits"]?.items ?? [] }.compactMap { $0["to"]?.text }
+        if own.contains(where: { $0.contains("veiled") && sent.contains($0) }) { return nil }
         // The same request about names that don't exist. They sort alike, so that both meet the same refusal first.
         func absent(_ text: String) -> String { text.replacing("veiled", with: "veilex") }
         let twin = await client.send(request.method, absent(request.path), absent(request.body))

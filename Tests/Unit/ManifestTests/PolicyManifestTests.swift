@@ -246,7 +246,7 @@ import Wire
              { id: four, address: 10.0.0.1, port: http, pool: a }]
             """)
         for part in [
-            "pool t/a: algorithm is \"random\"", "pool t/b: persistence is \"0\"", "\"nobody\" is not an address",
+            "pool t/a: algorithm is \"random\"", "pool t/b: persistence is \"0\"", "\"nobody\" is not a known port",
             "pool t/d member 1: names no server", "weight is \"257\"", "state is \"off\"", "did you mean members?",
             "t/gw virtual address one: address is missing", "two: port is missing", "three: pool is missing",
             "four: port is \"http\"",

@@ -69,7 +69,7 @@ struct CreateCommand: ReportingCommand {
     @Argument(help: .init("Its settings.", valueName: "key=value"), completion: .keys(ofLists: false)) var fields:
         [String] = []
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         try change.report(
@@ -94,7 +94,7 @@ struct SetCommand: ReportingCommand {
     @Argument(help: .init("The new settings.", valueName: "key=value"), completion: .keys(ofLists: false)) var fields:
         [String]
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         try change.report(
@@ -123,7 +123,7 @@ struct AddCommand: ReportingCommand {
     @Option(help: .init("Insert before the item with this id or position. Default: append.", valueName: "id"))
     var before: String?
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         var arguments = try object.items(words)
@@ -149,7 +149,7 @@ struct RemoveCommand: ReportingCommand {
         help: .init("The list's key, then values or the KEY=VALUE pairs of one item.", valueName: "list item"),
         completion: .keys(ofLists: true)) var words: [String]
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         try change.report(
@@ -171,7 +171,7 @@ struct RenameCommand: ReportingCommand {
     @OptionGroup var object: ObjectArguments
     @Argument(help: "The new name, without tenant and device.") var newName: String
     @OptionGroup var change: ChangeOptions
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         try change.report(

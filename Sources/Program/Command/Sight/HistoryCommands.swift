@@ -13,7 +13,7 @@ struct HistoryCommand: ReportingCommand {
         discussion: """
             Kinds are those of selvage get, and keys, certificates, tokens and nodes. -o wide shows all lines of long changes.
 
-              selvage history security-group acme/db
+                selvage history security-group acme/db
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The kind.", completion: .objectKinds) var kind: String?
@@ -23,7 +23,7 @@ struct HistoryCommand: ReportingCommand {
     @Option(help: "The number of changes.") var limit = 20
     @Option(help: "Only earlier revisions.") var before: UInt64?
     @Flag(help: "Read the node's local state.") var stale = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     private static let mostLines = 8
 
@@ -69,7 +69,7 @@ struct UndoCommand: ReportingCommand {
     @Argument(help: "The change, as selvage history numbers it. Default: your latest that is not undone.") var revision:
         UInt64?
     @Flag(help: "Show the changes without applying them.") var dryRun = false
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let revision =
@@ -97,7 +97,7 @@ struct ConfirmCommand: ReportingCommand {
         discussion: "    selvage confirm")
     @OptionGroup var output: OutputOptions
     @Argument(help: "The change. Default: your latest unconfirmed one.") var revision: UInt64?
-    @OptionGroup(title: "Connection") var client: ClientOptions
+    @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let revision =

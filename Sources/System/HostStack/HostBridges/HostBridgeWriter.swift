@@ -102,12 +102,12 @@ package struct HostBridgeWriter: Sendable {
         )
         for relay in relays {
             guard let guest = survey.links[relay.guestIndex] else { continue }
-            if !existing.contains(relay), let firewall = survey.links[guest.lower].flatMap({ survey.links[$0.master] })
-            {
-                // Proxmox's firewall bridge is an interface of the host too. Without an address, this drops all IPv4 to it.
-                setSysctl("net/ipv4/conf/\(firewall.name)/rp_filter", "1")
-            }
             do {
+                if !existing.contains(relay), let peer = survey.links[guest.lower],
+                    let firewall = survey.links[peer.master]
+                {
+                    try closeToHost(firewall.name)
+                }
                 let peer = try writePair(
                     relay, mtu: max(1500, guest.mtu), existing.contains(relay) ? survey.links[relay.peerName] : nil)
                 let name = "guest_\(guest.index)_\(peer)"
@@ -122,6 +122,14 @@ package struct HostBridgeWriter: Sendable {
         }
         for (name, error) in Self.write(chains, to: table) { failures[guests[name] ?? name] = "\(error)" }
         return failures.filter { interfaceExists($0.key) }
+    }
+
+    /// Proxmox's firewall bridge is an interface of the host too.
+    private func closeToHost(_ firewallBridge: String) throws {
+        // Without an address, this drops all IPv4 to it.
+        setSysctl("net/ipv4/conf/\(firewallBridge)/rp_filter", "1")
+        // Frames to LLDP's MAC skip the bridge's input hook, so the guard chain can't drop them.
+        try route.keepLinkLocalFramesFromHost(ofBridge: firewallBridge)
     }
 
     /// Returns the peer's index. The bound end stays down until the datapath has it, so no frame reaches the host by it.
