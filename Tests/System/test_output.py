@@ -115,15 +115,16 @@ def test_reach_is_brief_and_fits_the_terminal(shop, cluster):
     assert on_terminal(70, *reach, "-o", "wide") == shop("reach -o wide").splitlines()
 
 
-def test_short_names_work_if_they_are_unique(shop):
-    assert shop("get port vm") == shop("get port lan/vm") == shop("get port shop/lan/vm")
+def test_short_names_work_if_they_are_unique(shop, cluster):
+    for name in "vm", "lan/vm":
+        assert on_terminal(200, "get", "port", name, "--socket", cluster.socket("n1")) == shop("get port shop/lan/vm").splitlines()
     assert "blog/lan/vm2" in shop("get port vm2 --tenant blog")
     assert "10.0.1.11:8080" in shop("member www")
     assert "shop/lan/vm is bound to tap0" in shop("bind vm n1 tap0")
     with pytest.raises(Refused, match="blog/lan/vm2 or shop/lan/vm2"):
         shop("bind vm2 n1 tap1")
     with pytest.raises(Refused, match="not the name of a port"):
-        shop("get port m")
+        shop("get port m --tenant shop")
 
 
 @pytest.mark.usefixtures("shop")

@@ -33,6 +33,8 @@ struct GetCommand: ReportingCommand {
         let kind = try Objects.kind(kind)
         var query = stale ? [("stale", "true")] : []
         if let name {
+            // Scripts keep the released exit status 64 for a short name.
+            if tenant == nil, terminalWidth() == nil { _ = try Objects.name(name, of: kind) }
             let name = try await Objects.resolve(name, of: kind, client, tenant: tenant, stale: stale)
             let object = try await Objects.one(client, kind, name, query)
             return try output.show(object) { output.details(kind, object) }

@@ -342,7 +342,8 @@ class Manifests:
         """Whether the key or value of a released line is still accepted, however errors are worded."""
         place, _, value = line.removeprefix("manifest ").partition(" = ")
         if place.endswith(".*"):
-            return self.mapping in [reason for reason, _ in self.errors(place[:-2], self.ODD)]
+            # A map that also takes a single name, as in `ports: vm`, shows itself by the keys of its entries.
+            return self.mapping in [reason for reason, _ in self.errors(place[:-2], self.ODD)] or bool(self.known(place))
         return all(self.takes(place, one) for one in value.split(" to ")) if value else self.has(place)
 
 

@@ -17,7 +17,7 @@ import Topology
         ("bridges/acme/web", #"{"dns": {"forward": "198.51.100.53"}}"#, false),
         ("bridges/acme/web", #"{"qos": {"egress": "10M"}}"#, false),
         ("bridges/acme/web", #"{"novaMetadata": true}"#, false),
-        ("bridges/acme/web", #"{"hostBridge": "vmbr10"}"#, false),
+        ("bridges/acme/web", #"{"hostBridge": "vmbr99"}"#, false),
         ("bridges/acme/web", #"{"guestRetention": 5}"#, false),
         ("chains/acme/web", #"{"rules": []}"#, true),
         ("port-groups/acme/all", #"{"stateful": true}"#, true),
