@@ -44,7 +44,7 @@ closed() {
     [ $engine = userspace ] || set --
     [ "$(at h1 nft list chains netdev | sed -n 's/^.chain \(.*\) {/\1/p' | sort | xargs)" = "$*" ]
 }
-bound() { prints 'card0\( *link down\)\?$' status; }
+bound() { prints '2 of 2 ports up\|card0 *link down$' status; }
 eventually 10 bound || fail "the card is not bound"
 eventually 10 closed "$tap" card0 || fail "other interfaces are closed than those of ports: $(at h1 nft list ruleset)"
 [ $engine$chains = userspace ] || ! host_hears || fail "the host hears what comes in by a port"
