@@ -89,7 +89,7 @@ struct ListEditor {
                 } else if let index = positions[identity(item)] {
                     guard !identifying.isEmpty, spelled.isObject, merged.insert(index).inserted else { continue }
                     // A shorthand such as `defaultOnly` would conflict with the key that it is stored as.
-                    if index < known.count, known[index].yaml == item.yaml { continue }
+                    items[index].members.removeAll { spelled[$0.key] == nil && item[$0.key]?.yaml == $0.value.yaml }
                     items[index] = Self.merging(spelled, into: items[index], keys: key.inner, scope)
                 } else {
                     positions[identity(item)] = items.count

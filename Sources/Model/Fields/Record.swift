@@ -121,7 +121,14 @@ extension Record {
         var words: [String] = []
         for field in Self.fields
         where field.isSummarized && field.key.exists(in: .manifest) && field.isSetOrWritten(self) {
-            for line in field.lines(self) where !line.text.isEmpty { words.append(line.label + " " + line.text) }
+            for line in field.lines(self) {
+                if !line.text.isEmpty {
+                    words.append(line.label + " " + line.text)
+                } else if !field.key.inner.isEmpty, field.isSet(self) {
+                    // A record with only defaults, such as `dhcp: true`.
+                    words.append(line.label)
+                }
+            }
         }
         return words
     }

@@ -79,6 +79,23 @@ import Topology
                 == ManifestReader.read(whole, file: "").topology.export)
     }
 
+    @Test func `a shorthand merges beside another changed key`() throws {
+        func manifest(limit: Int) -> String {
+            """
+            tenants: { t: { routers: { r: { bgp: { as: 1 }, ports: { up: { address: 10.0.0.1/24,
+              peers: [{ address: 10.0.0.2, as: 2, defaultOnly: true, limit: \(limit) }] } } } } } }
+            """
+        }
+        #expect(
+            try Topology().merging(manifest(limit: 5)).merging(manifest(limit: 9)).export
+                == Topology().merging(manifest(limit: 9)).export)
+    }
+
+    @Test func `the summary of a new bridge names services that have only defaults`() throws {
+        let topology = try Topology().running("create bridge t/b subnet=10.0.1.0/24 dhcp=true dns=true")
+        #expect(topology.bridges.first?.value.summary == ["subnet 10.0.1.0/24", "dhcp 10.0.1.0/24", "dns"])
+    }
+
     @Test func `an edit keeps what only the API has, and a merge doesn't undo a migration`() throws {
         let binding = "tenants: { acme: { bridges: { web: { ports: { vm1: { host: h1, interface: tap1 } } } } } }"
         var topology = try samples.merging(binding)
