@@ -1,5 +1,7 @@
 """Rolling upgrades from each release under load, and the releases' commands against this version."""
 
+from harness.cli import selvage
+from harness.processes import run
 from harness.scripts import Script, released_binary
 from harness.settings import RELEASES, SYSTEM
 from pytest import mark, param
@@ -13,6 +15,18 @@ pytestmark = [mark.upgrade, mark.long, mark.alone, mark.needs("namespaces")]
 def test_rolling_upgrade(version, tunnel, datapath):
     prefix = [SYSTEM / "Kernel/uml", "-t", 900] if datapath == "kernel" else []
     Script("Cluster/upgrade.py").run(released_binary(version), prefix=prefix, TUNNEL=tunnel, DATAPATH=datapath)
+
+
+def test_released_topology_command_with_newer_keys(cluster):
+    cluster.up(1)
+    cluster.ask("n1", "apply", SYSTEM / "../Compatibility/Fixtures/objects.yaml")
+    released = released_binary("0.4.0")
+    assert "acme" in run(released, "topology", "--socket", cluster.socket("n1"))
+    for whole in run(released, "export", "--socket", cluster.socket("n1")), cluster.ask("n1", "export", "--stale", "--managed"):
+        assert "protected: true" in whole
+    # This request is the same as that of `topology`.
+    partial = run(released, "export", "--stale", "--managed", "--socket", cluster.socket("n1"))
+    assert "incomplete" in selvage(cluster, "apply", "-", "--socket", cluster.socket("n1"), stdin=partial, status=1)
 
 
 def test_credentials_with_released_commands():

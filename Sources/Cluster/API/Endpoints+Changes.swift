@@ -240,9 +240,13 @@ struct ChangeEndpoints {
                             remedy: known.isEmpty ? "the cluster has none yet" : suggestion(tenant, known))
                     ])
             }
-            let text = ManifestWriter.write(
-                state.topology, tenant: tenant, hidesSecrets: !call.caller.seesSecrets,
-                includesManaged: try call.flag("managed"))
+            let (hidesSecrets, includesManaged) = (!call.caller.seesSecrets, try call.flag("managed"))
+            // `selvage topology` of 0.4.0 (command format 9) sends exactly this, and fails on keys that it doesn't know.
+            let text =
+                call.isFromOlderCommand && call.query == ["stale": "true", "managed": "true"]
+                ? ManifestWriter.write(state.topology, tenant: tenant, hidesSecrets: hidesSecrets, readableIn: 9)
+                : ManifestWriter.write(
+                    state.topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: includesManaged)
             return Reply(
                 status: 200, type: "application/yaml",
                 headers: [("Selvage-Revision", "\(state.topology.revision)")]

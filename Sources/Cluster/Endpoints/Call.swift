@@ -14,6 +14,8 @@ package struct Call: Sendable {
     package var conditions = RequestConditions()
     /// `Last-Event-ID`: the id of the last server-sent event that the client got before it lost its connection.
     var lastEventID: String?
+    /// Whether the request has none of the header fields that HTTP libraries add, like those of `selvage` up to 0.4.0.
+    package var isFromOlderCommand = false
     package var body: ByteBuffer
     /// The body, if it is JSON. It fits the endpoint's schema.
     package var json = Value.null

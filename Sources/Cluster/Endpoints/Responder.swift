@@ -109,7 +109,9 @@ package final class APIResponder: Responder {
         var call = Call(
             caller: caller, path: names, query: target.query,
             conditions: RequestConditions(head.headers),
-            lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
+            lastEventID: head.headers.first(name: "last-event-id"),
+            isFromOlderCommand: !head.headers.contains(name: "user-agent")
+                && !head.headers.contains(name: "accept-encoding"), body: ByteBuffer())
         call.isStillKnown = { [identify, role = caller.role] in (try? identify(credential))?.role == role }
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)

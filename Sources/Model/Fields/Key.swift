@@ -115,6 +115,21 @@ extension [Key] {
         }
     }
 
+    /// A manifest's record without the keys that are newer than a command format. A list item with such a key is left out.
+    package func omittingKeys(newerThan format: UInt8, from record: Value) -> Value {
+        var record = record
+        for key in written(in: .manifest) where key.newestFormat > format {
+            guard let value = record[key.name] else { continue }
+            func older(_ item: Value) -> Value { key.inner.omittingKeys(newerThan: format, from: item) }
+            if key.since > format {
+                record[key.name] = nil
+            } else {
+                record[key.name] = value.isArray ? .array(value.items.filter { older($0) == $0 }) : older(value)
+            }
+        }
+        return record
+    }
+
     /// The name of a field that differs between records, given as JSON, although tenants may not change it.
     package func reservedChange(from old: [Value], to new: [Value]) -> String? {
         for key in written(in: .api) {

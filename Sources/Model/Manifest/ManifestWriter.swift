@@ -7,6 +7,7 @@ package struct ManifestWriter {
     private let topology: Topology
     private let style: Style
     private var includesManaged = false
+    private var format = UInt8.max
     private var text = ""
     /// Links by device, and the ports that they stand for.
     private var links: [ObjectKey: [Value]] = [:]
@@ -23,6 +24,21 @@ package struct ManifestWriter {
         if tenant == nil { writer.writeTop() }
         writer.writeTenants(only: tenant)
         return writer.text
+    }
+
+    /// The first line of an export that lacks keys. The reader refuses it, because applying it would remove those settings.
+    static let incompleteMarker = "# Incomplete: settings that this older selvage command can't read are left out.\n"
+
+    /// All objects, managed ones too, for display by a release that refuses keys newer than its command format.
+    package static func write(_ topology: Topology, tenant: String?, hidesSecrets: Bool, readableIn format: UInt8)
+        -> String
+    {
+        var writer = ManifestWriter(topology, Style(.manifest, hidesSecrets: hidesSecrets))
+        (writer.includesManaged, writer.format) = (true, format)
+        if tenant == nil { writer.writeTop() }
+        writer.writeTenants(only: tenant)
+        let whole = write(topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: true)
+        return writer.text == whole ? whole : incompleteMarker + writer.text
     }
 
     /// The fields of one object, laid out as in a manifest.
@@ -97,7 +113,7 @@ package struct ManifestWriter {
     }
 
     private func value(_ key: ObjectKey) -> Value? {
-        guard let object = topology[key]?.content,
+        guard let object = topology[key]?.content, key.kind.since <= format,
             object.manager == nil
                 || includesManaged && ![Topology.cluster, NeutronResource.owner].contains(object.manager)
         else { return nil }
@@ -106,7 +122,7 @@ package struct ManifestWriter {
         if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {
             value.members.append(.init("encrypt", false))
         }
-        return value
+        return format == .max ? value : key.kind.type.keys.omittingKeys(newerThan: format, from: value)
     }
 
     private mutating func writeFields(_ depth: Int, of key: ObjectKey?) {

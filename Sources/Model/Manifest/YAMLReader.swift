@@ -36,6 +36,10 @@ package final class YAMLReader {
     /// - Parameter isBounded: whether ``ManifestLimits`` hold.
     package static func parse(_ text: String, file: String, isBounded: Bool = true) throws(ManifestError) -> Value {
         if isBounded, text.utf8.count > ManifestLimits.bytes { throw .tooLarge(file) }
+        if text.utf8.starts(with: ManifestWriter.incompleteMarker.utf8) {
+            let failure = Failure("this export is incomplete", "export again without --stale, or with a newer selvage")
+            throw ManifestError(file: file, items: [failure])
+        }
         do {
             return try Array(text.utf8).withUnsafeBufferPointer { bytes throws(Failure) in
                 try YAMLReader(bytes, limit: isBounded ? ManifestLimits.nodes : .max).documents()

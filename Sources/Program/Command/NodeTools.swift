@@ -252,9 +252,12 @@ struct TopologyCommand: ReportingCommand {
         let text = String(decoding: answer.body, as: UTF8.self)
         try output.show(YAMLReader.parse(text, file: "export", isBounded: false)) {
             print("revision \(answer.headers["selvage-revision"] ?? "?")")
-            for line in tree(
-                try ManifestReader.read(text, file: "export", isBounded: false, assumesCluster: true).topology)
-            { print(line) }
+            guard let manifest = try? ManifestReader.read(text, file: "export", isBounded: false, assumesCluster: true)
+            else {
+                note("this command can't draw the topology, probably because the node is newer; here is its manifest")
+                return printVerbatim(text, terminator: "")
+            }
+            for line in tree(manifest.topology) { print(line) }
         }
     }
 }
