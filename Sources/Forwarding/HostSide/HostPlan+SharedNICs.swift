@@ -20,7 +20,8 @@ extension HostPlan {
         }
         guard state.hasEgressHook else {
             let cause = "\(nic.port) can't share \(nic.name) with this kernel"
-            return issues.append(Issue(subject: bound, cause: cause, remedy: "use Linux 5.16 or later"))
+            return issues.append(
+                Issue(subject: bound, cause: cause, remedy: "use Linux 5.16 or later, with CONFIG_NETFILTER_EGRESS"))
         }
         let id = shortHash(nic.name, 8)
         var pair = HostNetwork.Pair(bound: bound, name: "sel-nic" + id, mtu: Int(link.mtu))

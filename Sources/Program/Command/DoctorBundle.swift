@@ -133,8 +133,7 @@ struct DoctorBundle {
     }
 
     private static func journal() throws -> [UInt8] {
-        let places: [String] = ["/usr/bin/journalctl", "/bin/journalctl"]
-        guard let program = places.first(where: { access($0, X_OK) == 0 }) else {
+        guard let program = SystemProgram.path("journalctl") else {
             throw Complaint("this host has no journalctl")
         }
         let pipe = Pipe()

@@ -133,7 +133,8 @@ package struct Lab: Sendable {
             {
                 return LabError(
                     "\(error): this system keeps unprivileged users from making user namespaces (\(name) is \(value))",
-                    "type: sudo sysctl -w \(name)=\(wanted)    or run the lab as root")
+                    "run the lab's commands with sudo; or allow this for all programs: sudo sysctl -w \(name)=\(wanted)"
+                )
             }
         }
         if let value = try? String(contentsOfFile: "/proc/sys/user/max_user_namespaces", encoding: .utf8),
@@ -141,7 +142,8 @@ package struct Lab: Sendable {
         {
             return LabError(
                 "\(error): user namespaces are switched off (user.max_user_namespaces is 0)",
-                "type: sudo sysctl -w user.max_user_namespaces=10000    or run the lab as root")
+                "run the lab's commands with sudo; or allow this for all programs: sudo sysctl -w user.max_user_namespaces=10000"
+            )
         }
         return LabError("\(error)", "a container may forbid it: allow it there, or run the lab as root on the host")
     }

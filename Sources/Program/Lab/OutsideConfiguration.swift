@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Gateway
+import Linux
 import Manifest
 import Topology
 import Wire
@@ -14,7 +15,7 @@ struct OutsideConfiguration {
         var files: [String: String]
         /// A socket that exists once the program is ready; `nil`: nobody waits for it.
         var socket: String?
-        /// Debian's package with the program.
+        /// The package that has the program.
         var package: String
     }
     /// A BGP neighbor of a router.
@@ -154,8 +155,10 @@ struct OutsideConfiguration {
 
     private func birdProgram(_ lines: [String]) -> Program {
         Program(
-            arguments: ["/usr/sbin/bird", "-f", "-c", "\(files)/bird.conf", "-s", "\(files)/bird.ctl"],
-            files: ["\(files)/bird.conf": lines.fileText], socket: nil, package: "bird2")
+            arguments: [
+                SystemProgram.path("bird") ?? "bird", "-f", "-c", "\(files)/bird.conf", "-s", "\(files)/bird.ctl",
+            ],
+            files: ["\(files)/bird.conf": lines.fileText], socket: nil, package: "bird2 or bird")
     }
 
     // MARK: - FRRouting
@@ -220,7 +223,8 @@ struct OutsideConfiguration {
         return [
             Program(
                 arguments: [
-                    "/usr/bin/gobgpd", "-f", "\(files)/gobgp.toml", "--api-hosts", "unix://\(files)/gobgp.sock",
+                    SystemProgram.path("gobgpd") ?? "gobgpd", "-f", "\(files)/gobgp.toml", "--api-hosts",
+                    "unix://\(files)/gobgp.sock",
                 ],
                 files: ["\(files)/gobgp.toml": lines.fileText], socket: nil, package: "gobgpd"),
             birdProgram(birdHead(IPAddress(IPv4Address(bits: 0x7f00_0002))) + listener),
@@ -238,7 +242,8 @@ extension OutsideConfiguration.Program {
         func program(_ name: String, _ text: String, socket: String? = nil) -> Self {
             Self(
                 arguments: [
-                    "/usr/lib/frr/\(name)", "-f", "\(files)/\(name).conf", "-i", "\(files)/\(name).pid", "-z",
+                    SystemProgram.path(frrDaemon: name) ?? name, "-f", "\(files)/\(name).conf", "-i",
+                    "\(files)/\(name).pid", "-z",
                     "\(files)/zserv.api", "--vty_socket", files, "-u", "root", "-g", "root", "-P", "0", "--log",
                     "stdout",
                 ] + FRRInstallation.options(of: name, in: files), files: ["\(files)/\(name).conf": text],

@@ -59,7 +59,7 @@ extension Supervisor {
 
     /// Adds new hosts to the configuration of a running router.
     private func tellRouter(_ configuration: FabricConfiguration, _ namespace: NetworkNamespace) throws {
-        let shell = "/usr/bin/vtysh"
+        let shell = SystemProgram.path("vtysh") ?? "/usr/bin/vtysh"
         let file = configuration.files + "/more.conf"
         try (configuration.lines.joined(separator: "\n") + "\n").write(toFile: file, atomically: true, encoding: .utf8)
         let pid = try Spawn(

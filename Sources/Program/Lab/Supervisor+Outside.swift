@@ -131,9 +131,9 @@ extension Supervisor {
         defer { close(log) }
         var pids: [Int32] = []
         for program in programs {
-            guard access(program.arguments[0], X_OK) == 0 else {
+            guard program.arguments[0].hasPrefix("/") else {
                 throw LabError(
-                    "\(name): \(program.arguments[0]) is not installed", "install Debian's package \(program.package)")
+                    "\(name): \(program.arguments[0]) is not installed", "install the package \(program.package)")
             }
             for (file, text) in program.files { try text.write(toFile: file, atomically: true, encoding: .utf8) }
             pids.append(

@@ -20,3 +20,6 @@ _Alignas(16) const struct empty_table icudt76_dat = {
     .header_size = 32, .magic = {0xda, 0x27}, .info_size = 20, .char_size = 2,
     .format = {'C', 'm', 'n', 'D'}, .format_version = {1}, .data_version = {76},
 };
+
+// The name in Swift 6.2, which cross-compiles for arm64.
+extern const struct empty_table icudt74_dat __attribute__((alias("icudt76_dat")));

@@ -37,6 +37,7 @@ package struct HostReconciler: Sendable {
     private var tracked: [PortForward]?
     private var routeChanges: DefaultRouteMonitor?
     private var defaults: [RouteNetlink.Egress]?
+    private var features: NFTFeatures?
 
     /// - Parameter file: a place for notes that ends with a boot.
     package init(prefixes: [String], file: String, tool: HostTool = HostTool()) {
@@ -68,9 +69,10 @@ package struct HostReconciler: Sendable {
         for family in [AddressFamily.ipv4, .ipv6] { state.forwarding[family] = settings.owner(family) }
         state.nonForwardingExits = settings.nonForwardingExits(state)
         state.forwardingLinks = settings.forwardingLinks(state)
-        let release = (sysctlValue("kernel/osrelease") ?? "").split { !$0.isNumber }.compactMap { Int($0) }
-        state.hasEgressHook = !release.lexicographicallyPrecedes([5, 16])
-        state.hasOwnedTables = !release.lexicographicallyPrecedes([5, 12])
+        // If the probe fails, so does the installation of rules, which reports the cause.
+        features = features ?? (try? NFTFeatures(NFTables()))
+        state.hasEgressHook = features?.hasEgressHook ?? true
+        state.hasOwnedTables = features?.hasOwnedTables ?? true
         state.checksSources = sysctlValue("net/ipv4/conf/all/rp_filter") != "0"
         state.hasIPv6 = kernelHasIPv6
         return state

@@ -29,8 +29,7 @@ package struct HostTool: Sendable {
     @discardableResult
     package func run(_ words: [String], input: String = "") throws -> String {
         let name = words[0]
-        let places: [String] = ["/usr/sbin/\(name)", "/sbin/\(name)"]
-        guard let program = places.first(where: { access($0, X_OK) == 0 }) else {
+        guard let program = SystemProgram.path(name) else {
             throw Failure(description: "\(name) isn't installed (package \(name == "nft" ? "nftables" : "iptables"))")
         }
         let files = try [input, "", ""].map(Self.file)

@@ -4,7 +4,7 @@ import Linux
 
 /// The node's tables in the firewall that a host loads at boot. `nft list ruleset` saves them with the operator's own.
 package enum SavedRuleset {
-    private static let files = ["/etc/nftables.conf", "/etc/sysconfig/nftables.conf"]
+    private static let files = ["/etc/nftables.conf", "/etc/sysconfig/nftables.conf", "/etc/nftables.nft"]
 
     /// `nil` if there are none. Chains of the netdev family name interfaces, and on older kernels nft refuses the whole
     /// file unless these exist.

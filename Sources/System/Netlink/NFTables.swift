@@ -39,6 +39,13 @@ package struct NFTables: Sendable {
             return message
         }
 
+        /// Creates the table so that only the creating socket can change or flush it.
+        package var createOwned: NetlinkMessage {
+            var header = message(.newTable)
+            header.attribute(2, UInt32(2).bigEndian)  // NFTA_TABLE_FLAGS: NFT_TABLE_F_OWNER
+            return header
+        }
+
         /// Creates a base chain.
         package func chain(
             _ name: String, type: String = "filter", hook: UInt32, priority: Int32, device: String? = nil,
@@ -93,11 +100,21 @@ package struct NFTables: Sendable {
 
     /// Sends messages that take effect together or not at all.
     package func commit(_ messages: [NetlinkMessage], _ action: String) throws {
-        // NFNL_MSG_BATCH_BEGIN and NFNL_MSG_BATCH_END.
-        var (begin, end) = (NetlinkMessage(type: 0x10), NetlinkMessage(type: 0x11))
-        begin.append((UInt16(0), Self.subsystem.bigEndian))
-        end.append((UInt16(0), Self.subsystem.bigEndian))
-        try socket.requestBatch([begin] + messages + [end], acknowledged: messages.count, action)
+        try socket.requestBatch([Self.batchBegin] + messages + [Self.batchEnd], acknowledged: messages.count, action)
+    }
+
+    /// Throws if the kernel would refuse the messages. It rolls back a batch without an end, as for `nft --check`.
+    package func check(_ messages: [NetlinkMessage], _ action: String) throws {
+        try socket.requestBatch([Self.batchBegin] + messages, acknowledged: messages.count, action)
+    }
+
+    private static var batchBegin: NetlinkMessage { batchMarker(0x10) }
+    private static var batchEnd: NetlinkMessage { batchMarker(0x11) }
+
+    private static func batchMarker(_ type: UInt16) -> NetlinkMessage {
+        var marker = NetlinkMessage(type: type)
+        marker.append((UInt16(0), subsystem.bigEndian))
+        return marker
     }
 
     package func exists(_ table: Table, chain: String? = nil) -> Bool {

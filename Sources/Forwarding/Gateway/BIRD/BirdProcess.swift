@@ -8,13 +8,8 @@ struct BirdProcess {
     let pid: Int32
     private let watch: ProcessWatch
 
-    /// Directories where the program may be.
-    private static let places = ["/usr/sbin", "/usr/local/sbin", "/sbin", "/usr/bin"]
-
     /// Path of the program; `nil` if it isn't installed.
-    static var program: String? {
-        places.map { "\($0)/bird" }.first { access($0, X_OK) == 0 }
-    }
+    static var program: String? { SystemProgram.path("bird") }
 
     /// Checks a configuration file. Returns BIRD's first error message, with file and line, or `nil` if the file is valid.
     ///
@@ -30,7 +25,7 @@ struct BirdProcess {
         } catch { return "\(error)" }
     }
 
-    static let missing = "bird is not installed: install Debian's package bird2"
+    static let missing = "bird is not installed: install the package bird2 or bird"
 
     /// Starts BIRD in a namespace.
     ///

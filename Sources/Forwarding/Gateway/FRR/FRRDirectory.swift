@@ -12,8 +12,7 @@ struct FRRDirectory: Sendable {
     private let identity: [String]
     private let owner: (user: uid_t, group: gid_t)?
 
-    private static let programs = "/usr/lib/frr"
-    static let missing = "FRRouting is not installed: install Debian's package frr"
+    static let missing = "FRRouting is not installed: install the package frr"
 
     /// - Parameter files: path prefix of the daemons' files.
     init(files: String) {
@@ -73,13 +72,10 @@ struct FRRDirectory: Sendable {
     }
 
     /// Path of a daemon's program; `nil` if it isn't installed.
-    static func program(_ name: String) -> String? {
-        let path = "\(programs)/\(name)"
-        return access(path, X_OK) == 0 ? path : nil
-    }
+    static func program(_ name: String) -> String? { SystemProgram.path(frrDaemon: name) }
 
     /// Path of `vtysh`, which configures all daemons; `nil` if it isn't installed.
-    static var shell: String? { ["/usr/bin/vtysh", "/usr/local/bin/vtysh"].first { access($0, X_OK) == 0 } }
+    static var shell: String? { SystemProgram.path("vtysh") }
 
     /// Command line of a daemon.
     func arguments(_ name: String) -> [String] {

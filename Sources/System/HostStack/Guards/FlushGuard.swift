@@ -45,8 +45,6 @@ package struct FlushGuard: Sendable {
     }
 
     private static var definition: [NetlinkMessage] {
-        var header = table.message(.newTable)
-        header.attribute(2, UInt32(2).bigEndian)  // NFTA_TABLE_FLAGS: NFT_TABLE_F_OWNER
         let (prerouting, postrouting): (UInt32, UInt32) = (0, 4)
         let name = Array(EgressID.prefix.utf8)
         let isUnmarked = [NFTMatch(.inputName, bytes: name), NFTMatch(.mark, HostMark.base, mask: 0xff00_0000).negated]
@@ -72,7 +70,7 @@ package struct FlushGuard: Sendable {
         ]
         // The filter chains directly follow `early` and `last` of the main table.
         return [
-            header, table.chain("keep_nat", type: "nat", hook: prerouting, priority: 100),
+            table.createOwned, table.chain("keep_nat", type: "nat", hook: prerouting, priority: 100),
             table.chain("early", hook: prerouting, priority: -449),
             table.chain("last", hook: postrouting, priority: 201),
             table.rule(in: "early", isUnmarked, accepts: false),
