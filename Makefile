@@ -10,9 +10,7 @@ BIN = .build/$(CONFIG)/selvage
 # Set where the binary is there and must not be built: by CI, and where `sudo make install` doesn't find the compiler.
 BUILT ?= $(if $(shell command -v swift),,$(wildcard $(BIN)))
 PREFIX ?= /usr/local
-UNIT ?= Packaging/selvage.service.in
-# The binary's other names and places, below PREFIX.
-PLUGINS = bin/mm-ctl lib/cni/selvage libexec/netavark/selvage
+STATIC = .build/static/selvage
 MACHINE := $(shell uname -m)
 FUZZER = $(firstword $(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/linux/libclang_rt.fuzzer_no_main-$(MACHINE).a) \
 	$(wildcard $(dir $(realpath $(shell command -v swift)))../lib/clang/*/lib/$(MACHINE)-unknown-linux-gnu/libclang_rt.fuzzer_no_main.a))
@@ -32,9 +30,9 @@ PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS
 	$(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
 SUITES = lint unit sim compatibility cluster hosts examples console encryption mishaps package floors kernel harness
-LONG_SUITES = upgrade operation integrations guests fuzz races
+LONG_SUITES = upgrade operation integrations platforms guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb install uninstall clean need-root
+.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb static dist image install uninstall clean need-root
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -75,6 +73,7 @@ harness: setup-test build                       ## the test harness itself
 upgrade: setup-test-system build                ## rolling upgrades from each release under load
 operation: need-root setup-operation build      ## a year by the manual, Prometheus, WireGuard, the API under large changes
 integrations: need-root setup-integrations build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack
+platforms: need-root setup-platforms build      ## the static binary, the rpm, the container image, and arm64 in QEMU
 guests: need-root setup-guests build            ## Debian hosts in QEMU
 fuzz: setup-test                                ## arbitrary bytes in every parser, for FUZZ_SECONDS (60)
 races: setup-test setup-build                   ## unit tests of Store, FlowState and Node under ThreadSanitizer
@@ -118,24 +117,22 @@ deb: build           ## Debian packages of Selvage and of its Neutron driver, in
 	@rm -f .build/deb/*.deb
 	@Packaging/deb $(BIN) .build/deb
 
-install: build       ## binary, plugins and completions under PREFIX, a systemd unit in /usr/lib/systemd/system, /etc/selvage; all below DESTDIR
-	install -D -m 755 $(BIN) $(DESTDIR)$(PREFIX)/bin/selvage
-	strip --strip-debug $(DESTDIR)$(PREFIX)/bin/selvage
-	cd $(DESTDIR)$(PREFIX) && for link in $(PLUGINS); do install -d $${link%/*} && ln -sfr bin/selvage $$link || exit; done
-	echo unix:///run/selvage.sock | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/docker/plugins/selvage.spec
-	install -d $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions \
-		$(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d $(DESTDIR)/etc/selvage
-	$(BIN) --generate-completion-script bash >$(DESTDIR)$(PREFIX)/share/bash-completion/completions/selvage
-	$(BIN) --generate-completion-script zsh >$(DESTDIR)$(PREFIX)/share/zsh/site-functions/_selvage
-	$(BIN) --generate-completion-script fish >$(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/selvage.fish
-	sed 's|@PREFIX@|$(PREFIX)|' $(UNIT) | install -D -m 644 /dev/stdin $(DESTDIR)/usr/lib/systemd/system/selvage.service
-	[ -e $(DESTDIR)/etc/selvage/node.env ] || install -m 644 Packaging/node.env $(DESTDIR)/etc/selvage/
-	@echo "Next: selvage cluster init --address ADDRESS, or selvage cluster join; see docs/first-cluster.md"
+static: build        ## a static binary that runs on any Linux, in .build/static
+	Packaging/link-static .build/$(CONFIG) $(STATIC)
 
-uninstall:           ## remove what install made, except /etc/selvage; a node's files stay
-	rm -f $(DESTDIR)/usr/lib/systemd/system/selvage.service $(DESTDIR)/usr/lib/docker/plugins/selvage.spec
-	rm -f $(addprefix $(DESTDIR)$(PREFIX)/,bin/selvage $(PLUGINS) \
-		share/bash-completion/completions/selvage share/zsh/site-functions/_selvage share/fish/vendor_completions.d/selvage.fish)
+dist: setup-dist static    ## the files of a release in .build/dist: tarball, rpm, debs, licenses and checksums
+	@rm -rf .build/dist
+	Packaging/dist $(BIN) $(STATIC) .build/dist
+
+image: setup-image static  ## a container image, as the OCI archive .build/image/selvage.tar
+	Packaging/image/build $(STATIC) .build/image/selvage.tar
+
+install: build       ## the files of `selvage install`, with PREFIX and below DESTDIR; the service isn't restarted
+	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(DESTDIR)'
+	strip --strip-debug '$(DESTDIR)$(PREFIX)/bin/selvage'
+
+uninstall: build     ## remove what install made; a node's files stay
+	$(BIN) uninstall --files-only --prefix '$(PREFIX)' --root '$(DESTDIR)'
 
 clean:               ## remove what was built
 	swift package clean

@@ -33,6 +33,14 @@ let compact = strict + [.unsafeFlags(["-Osize"], .when(configuration: .release))
 /// do the same only if every record and field that a lookup touches were public.
 let inlined = strict + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
+/// glibc before 2.36, as in RHEL 9 and Ubuntu 22.04, refuses a program with packed relocations.
+let loadsPackedRelocations: Bool = {
+    var text = [UInt8](repeating: 0, count: 32)
+    let length = confstr(Int32(_CS_GNU_LIBC_VERSION), &text, text.count)
+    let version = String(decoding: text.prefix(length), as: UTF8.self).split { !$0.isNumber }.compactMap { Int($0) }
+    return !version.lexicographicallyPrecedes([2, 36])
+}()
+
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [
     .unsafeFlags(
@@ -40,7 +48,8 @@ let alone: [LinkerSetting] = [
         .when(configuration: .release)),
     // Relocations and exported symbols stay in a node's memory: 3 MB, unless packed (which gold can't do) and left out.
     .unsafeFlags(
-        ["-use-ld=lld", "-Xlinker", "-zpack-relative-relocs", "-Xlinker", "--no-export-dynamic"],
+        ["-use-ld=lld", "-Xlinker", "--no-export-dynamic"]
+            + (loadsPackedRelocations ? ["-Xlinker", "-zpack-relative-relocs"] : []),
         .when(configuration: .release)),
 ]
 
@@ -211,12 +220,13 @@ let programLayer: [Target] = [
             "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink", "Reachability",
             "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
+    .target(name: "CInstaller", path: "Sources/Program/CInstaller", cSettings: strictC),
+    target("Program/Installer", ["CInstaller", "Linux"], small),
     .executableTarget(
         name: "selvage",
         dependencies: [
-            "Answers", "Command", "Datapath", "Founding", "Gateway", "Linux", "Log", "Manifest", "Node", "Runtimes",
-            "Store",
-            argumentParser,
+            "Answers", "Command", "Datapath", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest", "Node",
+            "Runtimes", "Store", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone),
 ]

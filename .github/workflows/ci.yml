@@ -95,16 +95,46 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    container: swift:6.3.1-bookworm
+    timeout-minutes: 60
+    container:
+      image: swift:6.3.1-bookworm
+      options: --privileged --init
     steps:
       - run: apt-get update -q && apt-get install -qy make git
       - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$PWD" && make deb
+      - run: git config --global --add safe.directory "$PWD" && make dist image
       - name: The tag is the program's version
         run: test "$GITHUB_REF_NAME" = "v$(.build/release/selvage --version)"
+      - name: The static binary runs a lab
+        run: .build/static/selvage lab up cluster-examples/encrypted.yaml && .build/static/selvage lab down
+      - run: cp .build/image/selvage.tar ".build/dist/selvage-${GITHUB_REF_NAME#v}-image-$(dpkg --print-architecture).tar"
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ runner.arch }}
-          path: .build/deb/*.deb
+          path: .build/dist
           include-hidden-files: true
           if-no-files-found: error
+
+  release:
+    needs: packages
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: packages-*
+      - name: Merge both architectures
+        # Both have the Neutron driver's package and a SHA256SUMS.
+        run: |
+          mkdir files
+          for directory in packages-*; do cp "$directory"/* files/; done
+          cd files
+          sha256sum -- *selvage* >SHA256SUMS
+      - name: Attach the files to the tag's release
+        run: |
+          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md."
+          gh release upload "$GITHUB_REF_NAME" files/* --clobber

@@ -44,6 +44,8 @@ package struct NodeConfiguration: Sendable {
     var spareUnderlayFiles: String { socket + ".underlay" }
     /// Notes the host's settings that the node has turned on since the boot.
     var switchesFile: String { socket + ".switches" }
+    /// All that a node creates beside its socket.
+    package var runtimeFiles: [String] { [uplinkFiles, spareUnderlayFiles, switchesFile] }
 
     package init(directory: NodeDirectory, socket: String) {
         self.directory = directory

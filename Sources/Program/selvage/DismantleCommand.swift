@@ -1,21 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Command
+import Foundation
 import Founding
+import Linux
 import Log
 import Node
 
-/// `selvage dismantle`: for the package's removal.
+/// `selvage dismantle`: for the removal of a package or a container.
 struct DismantleCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "dismantle", abstract: "Remove what a stopped node leaves in the kernel. Its files stay.",
         shouldDisplay: false)
 
     @Option(help: "Directory of the node.") var data = NodeDirectory.standard
+    @Option(help: "Unix socket of the node.") var socket = ClientOptions.standardSocket
     @Argument(parsing: .allUnrecognized, help: "The node's other options, which are ignored.") var others: [String] = []
 
     func run() throws {
         ServiceManager().startLogging(format: .text)
-        try Node.dismantle(NodeDirectory(data), socket: ClientOptions.standardSocket)
+        if (try? UnixSocket.connect(to: socket)) != nil {
+            throw NodeError("a node still answers at \(socket)", "stop it first")
+        }
+        try Node.dismantle(NodeDirectory(data), socket: socket)
+        for path in NodeConfiguration(directory: NodeDirectory(data), socket: socket).runtimeFiles {
+            try? FileManager.default.removeItem(atPath: path)
+        }
+        unlink(socket)
+        for directory in ["/run/selvage-frr", "/run/selvage-labs"] { rmdir(directory) }
     }
 }

@@ -28,7 +28,10 @@ struct Selvage: AsyncParsableCommand {
             CommandGroup(name: "Diagnosis", subcommands: Commands.why),
             CommandGroup(
                 name: "Running",
-                subcommands: [Commands.cluster, Commands.remote, Commands.use, NodeCommand.self, Commands.lab]),
+                subcommands: [
+                    Commands.cluster, Commands.remote, Commands.use, NodeCommand.self, Commands.lab,
+                    InstallCommand.self, UninstallCommand.self,
+                ]),
         ])
 
     /// For a node, blocks SIGTERM and SIGINT before the first thread starts. All threads inherit that, so only a thread that waits for

@@ -40,7 +40,10 @@ def on(name, command, text=""):
 
 def rack(name, number, binary):
     servers[name] = Server(binary, f"192.0.2.{number}")
-    on(name, "make install")
+    if binary == old:
+        on(name, "make install -f -", subprocess.check_output(["git", "show", f"{RELEASE}:Makefile"], cwd=ROOT, text=True))
+    else:
+        on(name, "make install")
     if servers[name].run("selvage --version") == "0.2.0":
         # Version 0.2.0 doesn't notify.
         servers[name].run("sed -i /^Type=/d /usr/lib/systemd/system/selvage.service")

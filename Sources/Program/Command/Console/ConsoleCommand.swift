@@ -17,7 +17,11 @@ struct ConsoleCommand: ReportingCommand {
                 selvage console --port 8080 --no-open
             """)
 
-    @Option(help: "The port on 127.0.0.1. Default: a free one.") var port: UInt16?
+    @Option(help: "The port to listen on. Default: a free one.") var port: UInt16?
+    @Option(
+        name: .customLong("listen"),
+        help: "The address to listen on, such as 0.0.0.0 in a container. The connection isn't encrypted.")
+    var listenAddress = "127.0.0.1"
     @Flag(help: "Only print the address.") var noOpen = false
     @OptionGroup var client: ClientOptions
 
@@ -30,7 +34,8 @@ struct ConsoleCommand: ReportingCommand {
         let relay = ConsoleRelay(try client.clients())
         let server = try await listen(relay)
         let port = server.port ?? 0
-        let address = "http://127.0.0.1:\(port)/#secret=\(relay.secret)"
+        let host = ["0.0.0.0", "::"].contains(listenAddress) ? "127.0.0.1" : listenAddress
+        let address = "http://\(host.contains(":") ? "[\(host)]" : host):\(port)/#secret=\(relay.secret)"
         try Signals.startCatching()
         _ = writeOut(Array((address + "\n").utf8))
         note("Whoever has this address has your rights. Ctrl-C ends it.")
@@ -46,11 +51,11 @@ struct ConsoleCommand: ReportingCommand {
     }
 
     private func listen(_ relay: ConsoleRelay) async throws -> HTTPServer {
-        let place = HTTPServer.Place.address(host: "127.0.0.1", port: Int(port ?? 0))
+        let place = HTTPServer.Place.address(host: listenAddress, port: Int(port ?? 0))
         do {
             return try await HTTPServer(
                 at: place, relay, connectionLimit: Self.connectionLimit, MultiThreadedEventLoopGroup.singleton)
-        } catch { throw Complaint("cannot listen on \(place): \(error)\n    choose another --port") }
+        } catch { throw Complaint("cannot listen on \(place): \(error)\n    choose another --port or --listen") }
     }
 
     /// All users can read a program's arguments, so the browser gets a private file that leads to the address. Returns that file.
