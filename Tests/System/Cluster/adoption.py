@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import signal
 import socket
 import struct
 import time
@@ -152,6 +153,8 @@ def search(lan):
     seed = int(os.environ.get("SELVAGE_SEED", "1"))
     print(f"SELVAGE_SEED={seed}", flush=True)
     dice, bridges = random.Random(seed), ["vmbr10", "vmbr11"]
+    # The number of frames depends on timing, and must not change the steps of a seed.
+    frames = random.Random(seed)
     build(lan, 2, {"tenants": {name: {"bridges": {"lan": {"subnet": "10.0.1.0/24", "hostBridge": name}}} for name in bridges}}, bridges)
     guests = [Guest(lan, 100 + n, f"g{n}", f"n{n % 2 + 1}", bridges[n // 4], firewall=n % 3 == 0).start() for n in range(8)]
     wires = [socket_at(guest.place, socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x800)) for guest in guests]
@@ -171,9 +174,9 @@ def search(lan):
             # Until it is adopted, Proxmox's own bridge is open to the host.
             target = "10.0.1.255" if guest.firewall and not is_settled else host_address(int(guest.host[1]))
             macs = [other.mac for other in running if other is not guest]
-            for destination in ["ff:ff:ff:ff:ff:ff", "01:80:c2:00:00:02", f"01:80:c2:00:00:0{dice.randrange(16):x}", *macs]:
+            for destination in ["ff:ff:ff:ff:ff:ff", "01:80:c2:00:00:02", f"01:80:c2:00:00:0{frames.randrange(16):x}", *macs]:
                 text = b"probe:" + json.dumps([guests.index(guest), destination, step]).encode()
-                wires[guests.index(guest)].send(datagram(dice.choice([guest.mac, dice.choice(guests).mac]), destination, target, text))
+                wires[guests.index(guest)].send(datagram(frames.choice([guest.mac, frames.choice(guests).mac]), destination, target, text))
         heard = set()
         for guest, wire in zip(guests, wires):
             for number, destination, sent in received(wire):
@@ -183,7 +186,7 @@ def search(lan):
                 assert sender.bridge == guest.bridge, f"{guest.name} hears {sender.name} of another tenant"
                 assert sent < step or not {sender, guest} & set(unadopted), f"{guest.name} hears {sender.name} without a port"
                 neighbors = [other.mac for other in guests if other is not guest and other.bridge == guest.bridge]
-                assert destination not in neighbors, f"{guest.name} gets a frame for {destination}"
+                assert destination not in neighbors, f"{guest.name} gets a frame of {sender.name} for {destination}, sent in step {sent}"
                 heard |= {(sender, guest)} if sent == step and destination == guest.mac else set()
         assert not (leaks := [probe for stack in stacks for probe in received(stack)]), f"a host gets {leaks}"
         return heard
@@ -198,6 +201,8 @@ def search(lan):
         exchange(is_settled=True)
 
     wait_for(lambda: len(ports(lan)) == len(guests), 30, "all ports")
+    # A node floods frames for a port that it doesn't know yet.
+    lan.ask("n1", "set", "bridge", "vmbr10/lan", "description=all nodes know all ports", "--wait")
     for step in range(1, int(os.environ.get("ROUNDS", "12")) + 1):
         guest, action = dice.choice(guests), dice.choice(["stop", "move", "firewall", "flush", "kill"])
         print(step, action, guest.name, flush=True)
@@ -212,7 +217,11 @@ def search(lan):
         elif action == "firewall":
             guest.change(firewall=not guest.firewall)
         elif action == "flush":
+            settle()
+            lan.processes[guest.host].send_signal(signal.SIGSTOP)
             sh(lan.places[guest.host], "nft flush ruleset")
+            exchange(is_settled=True)
+            lan.processes[guest.host].send_signal(signal.SIGCONT)
             wait_for(lambda guest=guest: sh(lan.places[guest.host], "nft list chain bridge selvage_guests link_local"), 20, "the repair")
         else:
             lan.kill(guest.host)

@@ -4,7 +4,8 @@
 . "$(dirname "$0")/lib.sh"
 eventually 300 at h1 true 2>/dev/null || { echo "h1 doesn't boot"; exit 1; }
 at h1 tar -xf /dev/vdb -C / --keep-directory-symlink || exit
-at h1 modprobe -a openvswitch vport_vxlan nfnetlink_cttimeout nf_conntrack_netlink || exit
+# Under emulation, loading these on demand outlasts `--wait`.
+at h1 modprobe -a openvswitch vport_vxlan nfnetlink_cttimeout nf_conntrack_netlink nft_{ct,nat,masq,chain_nat,fib_inet,reject_inet,fwd_netdev,meta_bridge} || exit
 [ $# -gt 0 ] || set -- life identity search renames
 status=0
 for scene; do

@@ -15,6 +15,7 @@ package struct HostBridgeWriter: Sendable {
     private let route: RouteNetlink
     /// Guard chains that this kernel lacks a module for. Each attempt would run modprobe.
     private var unsupportedGuards: Set<String> = []
+    private var closedLinks: Set<Int32> = []
 
     package init() throws { route = try RouteNetlink() }
 
@@ -91,7 +92,7 @@ package struct HostBridgeWriter: Sendable {
     }
 
     /// Returns the errors by the name of the guest's interface.
-    package func writeRelays(_ relays: Set<GuestRelay>, _ survey: HostBridgeSurvey) -> [String: String] {
+    package mutating func writeRelays(_ relays: Set<GuestRelay>, _ survey: HostBridgeSurvey) -> [String: String] {
         let existing = Set(survey.relays)
         for old in existing.subtracting(relays) {
             DroppedErrors.unlessGone("the relay of a former guest stays") { try route.remove(old.peerName) }
@@ -100,13 +101,15 @@ package struct HostBridgeWriter: Sendable {
         var (chains, guests, failures): ([String: [NetlinkMessage]], [String: String], [String: String]) = (
             [:], [:], [:]
         )
+        let members = Dictionary(grouping: survey.links.all, by: \.master)
+        let wasClosed = exchange(&closedLinks, with: [])
         for relay in relays {
             guard let guest = survey.links[relay.guestIndex] else { continue }
             do {
-                if !existing.contains(relay), let peer = survey.links[guest.lower],
-                    let firewall = survey.links[peer.master]
-                {
-                    try closeToHost(firewall.name)
+                let firewall = survey.links[guest.lower].flatMap { survey.links[$0.master] }
+                for link in [guest] + (firewall.map { [$0] + members[$0.index, default: []] } ?? []) {
+                    if !wasClosed.contains(link.index) { try closeToHost(link) }
+                    closedLinks.insert(link.index)
                 }
                 let peer = try writePair(
                     relay, mtu: max(1500, guest.mtu), existing.contains(relay) ? survey.links[relay.peerName] : nil)
@@ -124,12 +127,14 @@ package struct HostBridgeWriter: Sendable {
         return failures.filter { interfaceExists($0.key) }
     }
 
-    /// Proxmox's firewall bridge is an interface of the host too.
-    private func closeToHost(_ firewallBridge: String) throws {
-        // Without an address, this drops all IPv4 to it.
-        setSysctl("net/ipv4/conf/\(firewallBridge)/rp_filter", "1")
+    /// Keeps the host from accepting IP on a guest's interface, or on its Proxmox firewall bridge and that bridge's ports.
+    /// Unlike the guard chains, these settings survive `nft flush ruleset`.
+    private func closeToHost(_ link: RouteNetlink.Link) throws {
+        // On an interface without an address, this drops all IPv4 that has a source address.
+        setSysctl("net/ipv4/conf/\(link.name)/rp_filter", "1")
+        setSysctl("net/ipv6/conf/\(link.name)/disable_ipv6", "1")
         // Frames to LLDP's MAC skip the bridge's input hook, so the guard chain can't drop them.
-        try route.keepLinkLocalFramesFromHost(ofBridge: firewallBridge)
+        if link.kind == "bridge" { try route.keepLinkLocalFramesFromHost(ofBridge: link.name) }
     }
 
     /// Returns the peer's index. The bound end stays down until the datapath has it, so no frame reaches the host by it.
