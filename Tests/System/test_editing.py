@@ -141,3 +141,14 @@ def test_edit_loses_neither_text_nor_a_concurrent_change(selvage, cluster, work,
     for end in terminal:
         os.close(end)
     assert not bridge()["enabled"]
+
+
+def test_plans_of_egress_publishing_and_deletion(selvage):
+    selvage("create bridge shop/lan subnet=10.0.1.0/24")
+    selvage("create port shop/lan/vm address=10.0.1.11")
+    selvage("create router shop/gw links=lan")
+    assert selvage("set router gw outside=hosts").count("-> outside") == 1
+    plan = selvage("add router gw publish port=443 to=vm")
+    assert "tcp 443" in plan
+    assert "closes" not in plan
+    assert "--cascade" in refusal(selvage, "delete bridge shop/lan --dry-run")

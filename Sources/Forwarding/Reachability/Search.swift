@@ -135,6 +135,10 @@ struct Search {
                         guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {
                             return
                         }
+                        // Hosts forward nothing to the transit network.
+                        if case .edge(let port) = arrival.at, port.isOutside, Transit.contains(Prefix(target)) {
+                            return
+                        }
                         let way = Way(
                             from: client.id, to: arrival.at, source: source, destination: destination,
                             isFromDeclared: client.declared.contains(address), isToDeclared: arrival.isDeclared)

@@ -38,6 +38,9 @@ package struct Editor {
         case .rename: try rename(key, to: edit.arguments["to"]?.text ?? "")
         case .delete:
             let dependents = edit.arguments["cascade"] == true ? topology.cascade(of: key) : topology.monitors(on: key)
+            if let part = Set(topology.parts(of: key)).subtracting(dependents).min() {
+                throw MachineError(.invalid, key, "still has \(part.name)", "delete that first, or add --cascade")
+            }
             for gone in dependents + [key] { result.delete(gone) }
         }
     }
