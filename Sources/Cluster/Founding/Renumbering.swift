@@ -130,7 +130,8 @@ extension Founding {
     }
 
     private static func lockState(_ directory: NodeDirectory) throws -> StateStore {
-        do { return try StateStore(path: directory.stateFile) } catch StoreError.inUse {
+        do { return try StateStore(path: directory.stateFile) } catch {
+            guard case StoreError.inUse = error else { throw error }
             throw NodeError("\(directory.path): its node is running", "stop it first: systemctl stop selvage")
         }
     }

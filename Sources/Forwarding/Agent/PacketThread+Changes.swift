@@ -118,7 +118,9 @@ extension PacketThread {
     func installStanding(_ thread: any DatapathThread) {
         var gone = standing
         for number in epoch.tunnelPorts {
-            for arrival in epoch.fabric.arrivals + [(TunnelKeys.probe, 0)] {
+            var arrivals = epoch.fabric.arrivals
+            arrivals.append((TunnelKeys.probe, 0))
+            for arrival in arrivals {
                 var key = FlowKey()
                 key.inPort = number.value
                 key.tunnelID = UInt64(arrival.key)

@@ -252,7 +252,7 @@ final class ModelProber {
             tuple.family == .ipv4 ? (ICMP.echoRequest, ICMP.echoReply) : (ICMPv6.echoRequest, ICMPv6.echoReply)
         // One layout serves as the header of each protocol.
         var header = [UInt8](repeating: 0, count: 20)
-        let words =
+        let words: [UInt16] =
             isPing
             ? [UInt16(answering == nil ? request : reply) << 8, 0, answering ?? FirstPacket.usualPort]
             : [tuple.sourcePort, tuple.destinationPort, 20]

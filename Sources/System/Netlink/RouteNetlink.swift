@@ -331,6 +331,9 @@ package struct RouteNetlink: Sendable {
 extension IPAddress {
     /// The address in network order, 4 or 16 bytes.
     package var bytes: [UInt8] {
-        (0..<family.width / 8).map { UInt8(truncatingIfNeeded: ($0 < 8 ? high : low) >> UInt64(56 - 8 * ($0 & 7))) }
+        (0..<family.width / 8).map { (index: Int) in
+            let shift: Int = 56 - 8 * (index & 7)
+            return UInt8(truncatingIfNeeded: (index < 8 ? high : low) >> shift)
+        }
     }
 }

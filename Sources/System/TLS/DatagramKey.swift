@@ -62,7 +62,7 @@ package struct DatagramKey: ~Copyable {
             let start = base + header
             var length: Int32 = 0
             var last: Int32 = 0
-            let isReady = nonce.span.withUnsafeBufferPointer {
+            let isReady = withUnsafeBytes(of: nonce) {
                 EVP_EncryptInit_ex(context, nil, nil, nil, $0.baseAddress)
             }
             guard isReady == 1,
@@ -90,7 +90,7 @@ package struct DatagramKey: ~Copyable {
         let nonce = DatagramKey.nonce(counter)
         var length: Int32 = 0
         var last: Int32 = 0
-        let isReady = nonce.span.withUnsafeBufferPointer {
+        let isReady = withUnsafeBytes(of: nonce) {
             EVP_DecryptInit_ex(context, nil, nil, nil, $0.baseAddress)
         }
         let start = base + header

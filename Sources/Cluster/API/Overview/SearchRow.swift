@@ -107,6 +107,7 @@ struct ObjectSearch {
 
 extension Port {
     fileprivate var otherNames: [String] {
-        [interface, guest?.interface, guest?.name, uuid].compactMap(\.self) + aliases + userLabels.map { "\($0)=\($1)" }
+        [interface, guest?.interface, guest?.name, uuid].compactMap(\.self) + Array(aliases)
+            + userLabels.map { "\($0)=\($1)" }
     }
 }

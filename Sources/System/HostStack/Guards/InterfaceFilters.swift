@@ -37,6 +37,8 @@ package struct InterfaceFilters: Sendable, Equatable {
         let added = wanted.filter { !found.contains($0) }
         let removed = found.subtracting(wanted).filter { old in !added.contains { $0.replaces(old) } }
         // Without its last filter a tunnel accepts all sources, so that one goes first.
-        return (added, removed.filter { $0 == .dropOtherSources } + removed.filter { $0 != .dropOtherSources })
+        let first: [TrafficFilter] = removed.filter { $0 == .dropOtherSources }
+        let rest: [TrafficFilter] = removed.filter { $0 != .dropOtherSources }
+        return (added, first + rest)
     }
 }
