@@ -118,7 +118,7 @@ deb: build           ## Debian packages of Selvage and of its Neutron driver, in
 	@Packaging/deb $(BIN) .build/deb
 
 static: build        ## a static binary that runs on any Linux, in .build/static
-	Packaging/link-static .build/$(CONFIG) $(STATIC)
+	Packaging/link-static .build/$(CONFIG) $(STATIC) $(LIBRARIES:%=-L %)
 
 dist: setup-dist static    ## the files of a release in .build/dist: tarball, rpm, debs, licenses and checksums
 	@rm -rf .build/dist

@@ -29,7 +29,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now selvage.service
     # From version 4.20 on, rpm may run this script in a network namespace of its own.
     systemd-run --quiet --collect --service-type=oneshot --property=EnvironmentFile=-/etc/selvage/node.env \
-        /usr/bin/selvage dismantle '$OPTIONS' || :
+        /usr/bin/selvage dismantle '$OPTIONS' || echo "Selvage's interfaces and rules stay: see journalctl -t selvage" >&2
 fi
 
 %postun
@@ -37,5 +37,9 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 
 %files -f %{selvage_stage}.files
 %dir /etc/selvage
+%dir /usr/lib/cni
+%dir /usr/lib/docker
+%dir /usr/lib/docker/plugins
+%dir /usr/libexec/netavark
 %doc /usr/share/doc/selvage
 %license /usr/share/licenses/selvage

@@ -26,6 +26,7 @@ jobs:
           path: .build
           key: build-6.3.1-${{ hashFiles('Package.swift') }}
       - run: make tests
+      - run: make BUILT=1 dist image
       # An archive keeps the files' modes.
       - run: tar -chf binaries.tar .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest
       - uses: actions/upload-artifact@v4

@@ -64,6 +64,12 @@ class WireGuard(VPN):
             ip address add {MACHINES[own][2]}/24 dev {interface}; ip link set {interface} mtu 1440 up""", cwd=self.directory)
 
 
+def configure(system, encrypts, mtu):
+    system.cluster.apply(json.dumps({"encrypt": encrypts, "tenants": {}}), "--wait")
+    for machine in system.machines:
+        run("ip", "-n", machine, "link", "set", "eth0", "mtu", str(mtu))
+
+
 def encrypted(options, work):
     def measure(name, system):
         wait_for(lambda: reaches(system.machines[0], SERVER), 20, f"a path through {name}")
@@ -74,6 +80,13 @@ def encrypted(options, work):
     ours.start()
     ours.connect("vxlan")
     peers = []
+    if options.before:
+        other = Selvage(work, options.before, "userspace", "he")
+        other.name = "before"
+        other.start()
+        other.connect("vxlan")
+        configure(other, True, 1388)
+        peers.append(other)
     for kind in Nebula, WireGuard:
         if shutil.which(kind.name):
             peers.append(kind(work))
@@ -84,9 +97,7 @@ def encrypted(options, work):
         for peer in peers:
             measure(peer.name, peer)
         for name, encrypts, mtu in ("selvage, clear", False, 1450), ("selvage", True, 1388):
-            ours.cluster.apply(json.dumps({"encrypt": encrypts, "tenants": {}}), "--wait")
-            for machine in ours.machines:
-                run("ip", "-n", machine, "link", "set", "eth0", "mtu", str(mtu))
+            configure(ours, encrypts, mtu)
             measure(name, ours)
     own = rates.pop("selvage")
     result("hosts.tcp.encrypted", middle(own), "Gbit/s", others=[(name, middle(taken)) for name, taken in rates.items()], runs=len(own))

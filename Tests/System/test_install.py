@@ -54,6 +54,21 @@ def test_uninstall_of_another_prefix_leaves_the_service(work):
     assert set(files(work)) == expected
 
 
+def test_a_link_to_the_prefix_is_the_same_installation(work):
+    selvage("install", work)
+    (work / "alias").symlink_to("usr/local")
+    assert "uninstall" not in selvage("install", work, "--prefix", "/alias")
+
+
+def test_another_program_with_a_plugins_name_stays(work):
+    foreign = work / "usr/local/bin/mm-ctl"
+    foreign.parent.mkdir(parents=True)
+    foreign.write_text("MidoNet")
+    assert "skipped" in selvage("install", work)
+    selvage("uninstall", work)
+    assert foreign.read_text() == "MidoNet"
+
+
 def test_failed_install_changes_nothing(work):
     (work / "usr/local/bin").mkdir(parents=True)
     (work / "usr/local/bin/selvage").write_text("an earlier version")

@@ -20,8 +20,19 @@ struct FileTree {
     func isCurrent(_ file: InstalledFile) -> Bool {
         let path = root + file.path
         if case .link(let target) = file.content { return targetOfLink(path) == target }
+        if file.content == .program, access(path, X_OK) < 0 { return false }
         guard targetOfLink(path) == nil, let found = FileManager.default.contents(atPath: path) else { return false }
         return found == (try? Self.bytes(of: file.content))
+    }
+
+    /// Whether another program has a plugin's name, as MidoNet's own `mm-ctl` does.
+    func isForeign(_ file: InstalledFile) -> Bool {
+        guard case .link = file.content, exists(file.path) else { return false }
+        return targetOfLink(root + file.path)?.hasSuffix("selvage") != true
+    }
+
+    func areSame(_ first: String, _ second: String) -> Bool {
+        ((try? realPath(root + first)) ?? first) == ((try? realPath(root + second)) ?? second)
     }
 
     /// Writes all files beside their destinations before it renames any, so a full disk leaves the old installation whole.

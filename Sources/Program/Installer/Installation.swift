@@ -35,7 +35,9 @@ package struct Installation {
         self.completions = completions
         tree = FileTree(root: isHost ? "" : root)
         initSystem = isHost ? .ofHost : .systemd
-        vendorDirectory = isHost && access("/usr/lib", W_OK) < 0 && errno == EROFS ? "/etc" : "/usr/lib"
+        let isReadOnly = isHost && access("/usr/lib", W_OK) < 0 && errno == EROFS
+        let earlier = ["/usr/lib", "/etc"].first { [tree] in tree.exists($0 + InstalledFile.dockerPlugin) }
+        vendorDirectory = earlier ?? (isReadOnly ? "/etc" : "/usr/lib")
         managesService = isHost && !filesOnly && initSystem.isRunning
         if let prefix {
             // The prefix is pasted into the service's command line.
@@ -60,6 +62,14 @@ package struct Installation {
         shortText(of: tree.root + serviceFile, atMost: 1 << 16).flatMap(InitSystem.prefix)
     }
 
+    /// False for a node whose binary has been replaced since its start.
+    private var isProgramRunning: Bool {
+        guard let path = try? realPath(program) else { return false }
+        return RunningProcess.all.contains {
+            $0.command.dropFirst().first == "node" && $0.shares("net") && targetOfLink("/proc/\($0.pid)/exe") == path
+        }
+    }
+
     private func isPackaged(_ path: String) -> Bool {
         !isStaged && tree.exists(path) && Self.ownerQueries.contains { SystemProgram.succeeds($0 + [path]) }
     }
@@ -70,25 +80,34 @@ package struct Installation {
                 "\(owned) belongs to a package", "upgrade that package, or remove it first; nothing was changed")
         }
         let earlierPrefix = servicePrefix
-        let files = InstalledFile.all(for: self).filter {
-            $0.isConfiguration ? !tree.exists($0.path) : !tree.isCurrent($0) && !isPackaged($0.path)
+        let all = InstalledFile.all(for: self)
+        for file in all.filter(tree.isForeign) { report("skipped \(tree.root + file.path): it is another program") }
+        let files = all.filter {
+            $0.isConfiguration
+                ? !tree.exists($0.path) : !tree.isCurrent($0) && !tree.isForeign($0) && !isPackaged($0.path)
         }
-        if files.isEmpty { return report("selvage \(version) is already installed in \(prefix)") }
-        let restarts =
-            managesService && files.contains { [program, serviceFile].contains($0.path) } && initSystem.isServiceActive
+        let isOutdated = files.contains { [program, serviceFile].contains($0.path) } || !isProgramRunning
+        let restarts = managesService && isOutdated && initSystem.isServiceActive
+        if files.isEmpty, !restarts { return report("selvage \(version) is already installed in \(prefix)") }
         if !isDryRun { try tree.write(files) }
         for file in files { report("\(isDryRun ? "would write" : "wrote") \(tree.root + file.path)") }
         if isDryRun { return restarts ? report("would restart the service") : () }
         if managesService { try initSystem.reload() }
         if restarts { try initSystem.restartService() }
+        // Only systemd waits until the node runs.
+        if restarts, initSystem == .systemd, !isProgramRunning {
+            throw InstallError(
+                "the files are installed, but the service doesn't run \(program)",
+                "correct its ExecStart: see systemctl cat selvage")
+        }
         report("selvage \(version) is installed" + (restarts ? ", and the service was restarted" : ""))
-        if let earlierPrefix, earlierPrefix != prefix {
+        if let earlierPrefix, !tree.areSame(earlierPrefix, prefix) {
             report("To remove the earlier installation: selvage uninstall --prefix \(earlierPrefix)")
         }
         guard !isStaged else { return }
         if SystemProgram.path("nft") == nil { report("Egress and published ports also need the package nftables.") }
         if earlierPrefix == nil {
-            report("Next: selvage cluster init, or selvage cluster join TOKEN")
+            report("Next, on a new node: selvage cluster init, or selvage cluster join TOKEN")
             report(
                 "Then: "
                     + (initSystem.isRunning ? initSystem.startCommand : "run selvage node under your service manager"))
@@ -98,9 +117,9 @@ package struct Installation {
     /// - Parameter dismantle: removes what the stopped node has left in the kernel. It gets the node's options.
     package func uninstall(isDryRun: Bool, report: (String) -> Void, dismantle: ([String]) throws -> Void) throws {
         // A package, or an installation with another prefix, may have taken over the files outside the prefix.
-        let ownsService = !isPackaged(serviceFile) && (servicePrefix ?? prefix) == prefix
+        let ownsService = !isPackaged(serviceFile) && tree.areSame(servicePrefix ?? prefix, prefix)
         let found = InstalledFile.all(for: self).filter {
-            tree.exists($0.path) && (ownsService || !$0.isShared) && !isPackaged($0.path)
+            tree.exists($0.path) && (ownsService || !$0.isShared) && !tree.isForeign($0) && !isPackaged($0.path)
         }
         let files = found.filter { !$0.isConfiguration || tree.isCurrent($0) }
         if files.isEmpty {
@@ -123,7 +142,11 @@ package struct Installation {
         }
         if managesService, !isDryRun { try initSystem.reload() }
         if found.count > files.count { report("\(InstalledFile.options) stays, because it was edited") }
-        if ownsService, !isStaged { report("The node's data stays.") }
+        if ownsService, !isStaged {
+            report(
+                "The node's data stays, and a voter still counts toward the quorum until selvage cluster remove removes it."
+            )
+        }
     }
 
     private var nodeOptions: [String] {

@@ -19,20 +19,23 @@ struct InstalledFile {
     var isConfiguration = false
 
     static let options = "/etc/selvage/node.env"
+    static let dockerPlugin = "/docker/plugins/selvage.spec"
 
     static func all(for installation: Installation) -> [InstalledFile] {
         let (prefix, completions) = (installation.prefix, installation.completions)
         let service = installation.initSystem
+        // A relative link is right below any root, but not if `lib` is a link itself.
+        let plugin = Content.link(to: installation.isStaged ? "../../bin/selvage" : installation.program)
         var files = [
             Self(path: installation.program, content: .program),
             Self(path: "\(prefix)/bin/mm-ctl", content: .link(to: "selvage")),
-            Self(path: "\(prefix)/lib/cni/selvage", content: .link(to: "../../bin/selvage")),
-            Self(path: "\(prefix)/libexec/netavark/selvage", content: .link(to: "../../bin/selvage")),
+            Self(path: "\(prefix)/lib/cni/selvage", content: plugin),
+            Self(path: "\(prefix)/libexec/netavark/selvage", content: plugin),
             Self(path: "\(prefix)/share/bash-completion/completions/selvage", content: .text(completions.bash)),
             Self(path: "\(prefix)/share/zsh/site-functions/_selvage", content: .text(completions.zsh)),
             Self(path: "\(prefix)/share/fish/vendor_completions.d/selvage.fish", content: .text(completions.fish)),
             Self(
-                path: "\(installation.vendorDirectory)/docker/plugins/selvage.spec",
+                path: installation.vendorDirectory + dockerPlugin,
                 content: .text("unix:///run/selvage.sock\n"), isShared: true),
             Self(path: installation.serviceFile, content: service.definition(prefix: prefix), isShared: true),
             Self(

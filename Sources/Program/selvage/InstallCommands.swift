@@ -46,7 +46,8 @@ struct UninstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "uninstall", abstract: "Stop the service and remove what selvage install wrote.",
         discussion: """
-            This host's workloads lose their network. The node's data stays, and the node stays a member of its cluster.
+            This host's workloads lose their network. The node's data stays. To retire the host, run selvage cluster remove first: \
+            a stopped voter can cost the cluster its quorum.
 
                 sudo selvage uninstall
             """)
@@ -56,7 +57,11 @@ struct UninstallCommand: AsyncParsableCommand {
     func run() async throws {
         try await reporting {
             try options.installation().uninstall(
-                isDryRun: options.dryRun, report: { print($0) }, dismantle: { try DismantleCommand.parse($0).run() })
+                isDryRun: options.dryRun, report: { print($0) },
+                dismantle: {
+                    // No node has run with options that don't parse.
+                    try ((try? DismantleCommand.parse($0)) ?? DismantleCommand.parse([])).run()
+                })
         }
     }
 }

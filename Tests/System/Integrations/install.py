@@ -38,6 +38,12 @@ host.run("selvage attach t/lan; /opt/static install")
 pid = node_pid()
 check("install upgrades the `make install` of 0.4.0, and restarts the node", not host.run(f"cmp /proc/{pid}/exe /opt/static"))
 check("a second install changes nothing", "already installed" in host.run("selvage install") and node_pid() == pid)
+host.run("rm /usr/local/bin/selvage; /opt/static install --files-only")
+check("a repeated install makes up for a missed restart", "restarted" in host.run("selvage install") and node_pid() != pid)
+host.run("cp /usr/lib/systemd/system/selvage.service /etc/systemd/system/")
+refused("a unit that runs another binary is reported", "ExecStart", 1, lambda: host.run("selvage install --prefix /opt/other"))
+host.run("rm /etc/systemd/system/selvage.service; selvage install --prefix /usr/local; selvage uninstall --prefix /opt/other")
+node_pid()
 
 host.run("""sed -i 's/^hosts:.*/hosts: files myhostname dns/' /etc/nsswitch.conf; echo 192.0.2.1 listed >>/etc/hosts
     echo nameserver 127.0.0.1 >/etc/resolv.conf; dnsmasq --no-resolv --no-hosts --local=/test/ --host-record=node.test,192.0.2.1 -z -a 127.0.0.1
