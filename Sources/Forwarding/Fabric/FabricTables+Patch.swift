@@ -63,7 +63,6 @@ extension FabricTables {
         }
         var bridgesToFill = difference.bridges
         var routersToFill = difference.routers.union(difference.routes.keys)
-        for path in difference.routersOfPools(previous.topology, topology) { routersToFill.insert(path) }
         for path in touched {
             let was = previous.topology.ports[path]
             let port = topology.ports[path]
@@ -87,6 +86,17 @@ extension FabricTables {
         for path in bridgesToFill {
             guard let index = indexOfBridge[path] else { continue }
             if let bridge = topology.bridges[path] { fillBridge(index, bridge) } else { removeBridge(path, index) }
+        }
+        for path in difference.routersOfPools(previous.topology, topology).subtracting(routersToFill) {
+            guard let index = indexOfRouter[path], let router = topology.routers[path],
+                policy.updateServers(of: path, pools: difference.pools, before: old.policy)
+            else {
+                routersToFill.insert(path)
+                continue
+            }
+            if difference.poolsMayChangeHairpins(of: path, previous.topology, topology) {
+                fillHairpins(index, router, topology)
+            }
         }
         for path in routersToFill {
             guard let index = indexOfRouter[path] else { continue }

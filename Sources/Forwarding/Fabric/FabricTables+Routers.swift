@@ -41,15 +41,19 @@ extension FabricTables {
         if answeredByRouter[index] != nil || !answered.isEmpty {
             answeredByRouter[index] = answered.isEmpty ? nil : answered
         }
+        fillHairpins(index, router, topology)
+        record.root4 = routing.add(entries.filter { $0.prefix.family == .ipv4 }, family: .ipv4)
+        record.root6 = routing.add(entries.filter { $0.prefix.family == .ipv6 }, family: .ipv6)
+        record.size = Int32(routing.size - before)
+        routers[Int(index)] = record
+    }
+
+    mutating func fillHairpins(_ index: Int32, _ router: Router, _ topology: Topology) {
         let hairpins = topology.hairpins(of: router).compactMap { path -> (port: Int32, bridge: Int32)? in
             guard let port = self.index(of: path), ports[Int(port)].attachment == .peer else { return nil }
             return (port, ports[Int(ports[Int(port)].peer)].device)
         }
         self.hairpins.update(index, hairpins, ports)
-        record.root4 = routing.add(entries.filter { $0.prefix.family == .ipv4 }, family: .ipv4)
-        record.root6 = routing.add(entries.filter { $0.prefix.family == .ipv6 }, family: .ipv6)
-        record.size = Int32(routing.size - before)
-        routers[Int(index)] = record
     }
 
     /// See ``RouterRecord/hopPort``.

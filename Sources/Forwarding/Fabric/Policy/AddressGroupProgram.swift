@@ -22,14 +22,19 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
 
     convenience init(_ group: AddressGroup) { self.init(.addressGroup(group.path), group.members) }
 
-    init(_ tag: Tag, _ members: Set<Prefix>) {
+    convenience init(_ tag: Tag, _ members: Set<Prefix>) {
+        self.init(tag, sorted: members.sorted(), namesTransit: members.contains(where: Transit.contains))
+    }
+
+    /// - Parameter namesTransit: only rules read it.
+    init(_ tag: Tag, sorted members: [Prefix], namesTransit: Bool = false) {
         func bounds(_ family: AddressFamily) -> (bounds: [UInt64], count: Int, begins: Bool) {
             var ends: [(at: (UInt64, UInt64), isStart: Bool)] = []
             var bounds: [UInt64] = []
             // Prefixes either nest or lie apart. In this order, a nested one follows the prefix that contains it, and is left
             // out.
             var last: Prefix?
-            for prefix in members.filter({ $0.family == family }).sorted() {
+            for prefix in members where prefix.family == family {
                 if let last, last.contains(prefix.address) { continue }
                 last = prefix
                 let mask = prefixMask(prefix.length)
@@ -64,7 +69,7 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
         let (four, six) = (bounds(.ipv4), bounds(.ipv6))
         view = AddressGroupView(
             tag: tag, ipv4: intervals(four), ipv6: intervals(six), ipv4BeginsWithMembers: four.begins,
-            ipv6BeginsWithMembers: six.begins, namesTransit: members.contains(where: Transit.contains))
+            ipv6BeginsWithMembers: six.begins, namesTransit: namesTransit)
         self.arena = arena
     }
 }

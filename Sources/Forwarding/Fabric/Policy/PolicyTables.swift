@@ -147,6 +147,20 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
         return index
     }
 
+    /// Gives a router's translations the new members of pools. Returns false if a pool is new: VIPs refer to it by index, and
+    /// have to be compiled again.
+    mutating func updateServers(of router: DevicePath, pools changed: Set<DevicePath>, before: PolicyTables) -> Bool {
+        guard let index = indexOfTranslation[router], let old = translationPrograms[Int(index)] else { return false }
+        var members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []
+        for path in changed where path.tenant == router.tenant {
+            guard let pool = before.indexOfPool[path].map(Int.init) else { return false }
+            members.append((path.name, before.pools[pool]?.members ?? [], pools[pool]?.members ?? []))
+        }
+        let program = TranslationProgram(old, members: members)
+        (translationPrograms[Int(index)], translations[Int(index)]) = (program, program.view)
+        return true
+    }
+
     /// Removes the translations of a router. Their places stay unused.
     mutating func removeTranslation(of router: DevicePath) {
         guard let index = indexOfTranslation[router] else { return }

@@ -31,17 +31,18 @@ extension Topology {
     /// Ports that link a router to bridges with machines that it redirects connections to.
     func hairpins(of router: Router) -> Set<PortPath> {
         if router.translation.virtual.isEmpty, router.translation.rules.isEmpty { return [] }
-        let links = ports(of: router.path).filter { port in
-            guard case .peer(let other) = port.attachment else { return false }
-            // Other tenants' bridges take no part: their answers aren't this router's to redirect.
-            return ports[other]?.kind == .bridge && other.device.tenant == router.path.tenant
-        }
+        let links = bridgeLinks(of: router.path)
         if links.isEmpty { return [] }
         let targets = targets(of: router)
-        return Set(
-            links.filter { port in
-                port.addresses.contains { own in targets.contains(where: own.network.contains) }
-            }.map(\.path))
+        return Set(links.filter { targets.contains(where: $0.isOnLink) }.map(\.path))
+    }
+
+    fileprivate func bridgeLinks(of router: DevicePath) -> [Port] {
+        ports(of: router).filter { port in
+            guard case .peer(let other) = port.attachment else { return false }
+            // Other tenants' bridges take no part: their answers aren't this router's to redirect.
+            return ports[other]?.kind == .bridge && other.device.tenant == router.tenant
+        }
     }
 
     /// Addresses that a router redirects connections to.
@@ -59,11 +60,27 @@ extension Topology {
     }
 }
 
+extension Port {
+    fileprivate func isOnLink(_ address: IPAddress) -> Bool { addresses.contains { $0.network.contains(address) } }
+}
+
 extension TopologyDifference {
+    /// False if each changed pool has members behind the same links of the router as before.
+    func poolsMayChangeHairpins(of router: DevicePath, _ old: Topology, _ new: Topology) -> Bool {
+        let links = new.bridgeLinks(of: router)
+        return pools.contains { path in
+            guard path.tenant == router.tenant else { return false }
+            let (before, after) = (old.pools[path]?.members ?? [], new.pools[path]?.members ?? [])
+            return links.contains { link in
+                before.contains { link.isOnLink($0.address) } != after.contains { link.isOnLink($0.address) }
+            }
+        }
+    }
+
     /// Bridges that start or stop bringing answers to routers, because the routers' translations changed.
     func hairpinBridges(_ old: Topology, _ new: Topology) -> Set<DevicePath> {
         var found: Set<DevicePath> = []
-        for path in routers.union(routersOfPools(old, new)) {
+        for path in routers.union(routersOfPools(old, new).filter { poolsMayChangeHairpins(of: $0, old, new) }) {
             let before = old.routers[path].map(old.hairpins) ?? []
             let after = new.routers[path].map(new.hairpins) ?? []
             for port in before.symmetricDifference(after) {

@@ -2,7 +2,7 @@
 import Topology
 import Wire
 
-/// A set of ports of servers, as sorted ranges in memory that a ``TranslationProgram`` owns.
+/// A set of ports of servers, as sorted ranges in memory that a ``ServerTable`` owns.
 package struct ServerPorts {
     /// The ports of one server and protocol.
     struct Service: Hashable, Comparable {
@@ -12,16 +12,22 @@ package struct ServerPorts {
         static func < (a: Service, b: Service) -> Bool { (a.address, a.ipProtocol) < (b.address, b.ipProtocol) }
     }
 
-    typealias Draft = [Service: RangeSet<Int>]
-
     private let items: UnsafePointer<(service: Service, ports: PortRange)>
     private let count: Int
 
-    init(_ draft: Draft, in arena: Arena) {
-        let sorted = draft.sorted { $0.key < $1.key }.flatMap { service, ports in
-            ports.ranges.map { (service: service, ports: PortRange(UInt16($0.lowerBound), UInt16($0.upperBound - 1))) }
+    /// Joins overlapping and adjacent ranges.
+    init(sorted entries: [ServerEntry], in arena: Arena) {
+        var joined: [(service: Service, ports: PortRange)] = []
+        joined.reserveCapacity(entries.count)
+        for entry in entries {
+            if let last = joined.last, last.service == entry.service, Int(entry.ports.first) <= Int(last.ports.last) + 1
+            {
+                joined[joined.count - 1].ports = PortRange(last.ports.first, max(last.ports.last, entry.ports.last))
+            } else {
+                joined.append((entry.service, entry.ports))
+            }
         }
-        (items, count) = (arena.keep(sorted), sorted.count)
+        (items, count) = (arena.keep(joined), joined.count)
     }
 
     /// Whether a port is in the set, and the widest range around it with the same result.
@@ -36,18 +42,5 @@ package struct ServerPorts {
 
     package func contains(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> Bool {
         find(address, port, ipProtocol).isMember
-    }
-}
-
-extension ServerPorts.Draft {
-    /// - Parameters:
-    ///   - ipProtocol: `nil` for all with ports.
-    ///   - limit: nothing is added if the ranges have more ports.
-    mutating func add(_ address: IPAddress, _ ranges: [PortRange], _ ipProtocol: UInt8?, limit: Int = .max) {
-        let ports = RangeSet(ranges.map { Int($0.first)..<Int($0.last) + 1 })
-        guard ports.ranges.reduce(0, { $0 + $1.count }) <= limit else { return }
-        for number in ipProtocol.map({ [$0] }) ?? [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp] {
-            self[Key(address: address, ipProtocol: number), default: RangeSet()].formUnion(ports)
-        }
     }
 }

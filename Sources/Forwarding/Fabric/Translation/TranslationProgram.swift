@@ -70,7 +70,24 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     let destinationList: ChainProgram
     let sourceList: ChainProgram
     private let sets: [AddressGroupProgram]
+    /// Shared with the programs that differ only in ``servers``.
     private let arena: Arena
+    private let viewArena = Arena()
+    private let servers: ServerTable
+    private let poolUses: [String: PoolUse]
+
+    /// The same translations, after some pools got other members.
+    init(_ program: TranslationProgram, members: [(pool: String, old: [PoolMember], new: [PoolMember])]) {
+        (destinationList, sourceList) = (program.destinationList, program.sourceList)
+        (sets, arena, poolUses) = (program.sets, program.arena, program.poolUses)
+        servers = program.servers.replacing(
+            members.flatMap { program.poolUses[$0.pool]?.entries(of: $0.old) ?? [] },
+            with: members.flatMap { program.poolUses[$0.pool]?.entries(of: $0.new) ?? [] })
+        var made = program.view.pointee
+        (made.redirected, made.internalAddresses) = (servers.addresses.view, servers.internalAddresses.view)
+        (made.serverPorts, made.targetPorts) = (servers.ports, servers.targetPorts)
+        view = viewArena.keep([made])
+    }
 
     init(
         _ router: Router, _ ports: [RouterPort], chains: (destination: Int32, source: Int32),
@@ -81,21 +98,12 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var destinationLines: [ChainSource.Line] = []
         var sourceLines: [ChainSource.Line] = []
         var returns: Set<Prefix> = []
-        var redirected: Set<Prefix> = []
-        var internalAddresses: Set<Prefix> = []
-        var (servers, named) = (ServerPorts.Draft(), ServerPorts.Draft())
+        var entries: [ServerEntry] = []
+        var poolUses: [String: PoolUse] = [:]
         // Virtual addresses take precedence over rules.
         for (place, virtual) in translation.virtual.enumerated() {
-            let (index, members) = pool(virtual.pool)
-            let asked = virtual.ports.sorted().map {
-                PortRange($0.first &+ virtual.portOffset, $0.last &+ virtual.portOffset)
-            }
-            for member in members {
-                redirected.insert(Prefix(member.address, length: member.address.family.width))
-                let range = member.port.map { [PortRange($0, $0)] } ?? asked
-                servers.add(member.address, range, virtual.ipProtocol)
-                named.add(member.address, range, virtual.ipProtocol, limit: TranslationView.portsPerTarget)
-            }
+            let index = pool(virtual.pool).index
+            poolUses[virtual.pool, default: PoolUse()].add(virtual)
             destinationLines.append(
                 ChainSource.Line(
                     place: translation.rules.count + place, condition: virtual.condition, action: .translate,
@@ -105,6 +113,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
                     kind: .pool, hasPorts: true, rule: Int32(translation.rules.count + place), first: virtual.address,
                     count: 1, ports: PortRange(0, 0), base: -1, pool: index, portOffset: virtual.portOffset))
         }
+        for (name, use) in poolUses { entries += use.entries(of: pool(name).members) }
         for (place, rule) in translation.rules.enumerated() {
             var line = ChainSource.Line(
                 place: place, condition: rule.condition, action: .translate, target: Int32(targets.count))
@@ -116,19 +125,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             case .destination(let target):
                 destinationLines.append(line)
                 targets.append(TargetRecord(target, place, rule.condition))
-                if rule.origin == .masqueradedPort { continue }
-                let matched = rule.condition.isInverted ? Condition() : rule.condition
-                let asked =
-                    matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
-                for address in (0..<target.count).map(target.address) {
-                    servers.add(
-                        address, target.ports.map { [$0] } ?? asked,
-                        matched.ipProtocol.flatMap { $0.isInverted ? nil : $0.value })
-                    if let range = target.ports, let ip = rule.condition.ipProtocol, !ip.isInverted {
-                        named.add(address, [range], ip.value, limit: TranslationView.portsPerTarget)
-                    }
-                }
-                redirected.formUnion(target.prefixes)
+                if rule.origin != .masqueradedPort { entries += target.entries(matching: rule.condition) }
             case .source(let target):
                 sourceLines.append(line)
                 targets.append(TargetRecord(target, .source, place))
@@ -154,7 +151,6 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             }
             let width = entry.address.family.width
             returns.insert(Prefix(entry.address, length: width))
-            internalAddresses.insert(Prefix(entry.target, length: width))
             return FloatingRecord(address: entry.address, target: entry.target, port: port?.index ?? -1)
         }
         destinationList = ChainProgram(
@@ -162,19 +158,21 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         sourceList = ChainProgram(
             ChainSource(router.path, sourceLines, group: group), tag: .router(router.path), kind: .translation)
         let programs = [
-            returns, redirected, internalAddresses.union(redirected),
-            Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
+            returns, Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
         ].map { AddressGroupProgram(.router(router.path), $0) }
+        servers = ServerTable(
+            .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) }.sorted())
+        self.poolUses = poolUses
         let arena = Arena()
         let made = TranslationView(
             destinationChain: chains.destination, sourceChain: chains.source, targets: arena.keep(targets),
             floatingByAddress: arena.keep(floating.sorted { $0.address < $1.address }),
             floatingByTarget: arena.keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
-            floatingCount: floating.count, returns: programs[0].view, redirected: programs[1].view,
-            internalAddresses: programs[2].view, answered: programs[3].view,
-            serverPorts: ServerPorts(servers, in: arena), targetPorts: ServerPorts(named, in: arena),
+            floatingCount: floating.count, returns: programs[0].view, redirected: servers.addresses.view,
+            internalAddresses: servers.internalAddresses.view, answered: programs[1].view,
+            serverPorts: servers.ports, targetPorts: servers.targetPorts,
             publishes: publishes)
-        view = arena.keep([made])
+        view = viewArena.keep([made])
         sets = programs
         self.arena = arena
     }
@@ -205,6 +203,27 @@ extension TargetRecord {
 }
 
 extension TranslationTarget {
+    /// The servers of a DNAT rule.
+    fileprivate func entries(matching condition: Condition) -> [ServerEntry] {
+        let matched = condition.isInverted ? Condition() : condition
+        let asked = matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
+        let protocols =
+            matched.ipProtocol.flatMap { $0.isInverted ? nil : [$0.value] } ?? [
+                IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp,
+            ]
+        let isNarrow = ports.map { Int($0.last) - Int($0.first) < TranslationView.portsPerTarget } ?? false
+        let named = condition.ipProtocol.flatMap { $0.isInverted ? nil : $0.value }
+        var entries: [ServerEntry] = []
+        for index in 0..<count {
+            for number in protocols {
+                for range in ports.map({ [$0] }) ?? asked {
+                    entries.append(ServerEntry(address(index), number, range, isTarget: isNarrow && number == named))
+                }
+            }
+        }
+        return entries
+    }
+
     var prefixes: Set<Prefix> { Set((0..<count).map { Prefix(address($0), length: first.family.width) }) }
 }
 

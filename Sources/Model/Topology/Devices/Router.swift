@@ -25,7 +25,8 @@ package struct Router: Sendable, Equatable {
 
     /// Whether the members of a pool are behind one of its addresses.
     package func balances(_ pool: DevicePath) -> Bool {
-        path.tenant == pool.tenant && poolNames.contains(pool.name)
+        path.tenant == pool.tenant
+            && (translation.virtual.contains { $0.pool == pool.name } || publications.contains { $0.pool == pool.name })
     }
 
     /// Whether it may need ports for source translation.
