@@ -12,6 +12,7 @@ SEARCH = Script("Cluster/host_search.py")
 @scripts(
     case("Cluster/neighbors.py", marks=[mark.heavy]),
     case("Cluster/moves.py"),
+    case("Cluster/attachments.py"),
     case("Cluster/adoption.py"),
     case("Cluster/adoption.py", "search", "many", name="adoption-at-scale", ROUNDS=200, marks=[mark.long, mark.heavy]),
     *(case("Cluster/moves.py", scene, name=scene, marks=[mark.long])

@@ -10,6 +10,7 @@ package struct DesiredHostState: Sendable, Equatable {
         var bridge: DevicePath
         var settings: GuestSettings
         var isInGroup: Bool
+        var routes: [Prefix] = []
         var leg: HostLeg { HostLeg(bridge) }
     }
 
@@ -83,7 +84,7 @@ package struct DesiredHostState: Sendable, Equatable {
                 attachments.append(
                     Attachment(
                         bridge: port.path.device, settings: GuestSettings(of: port, on: host, in: topology),
-                        isInGroup: !port.security.isEmpty))
+                        isInGroup: !port.security.isEmpty, routes: port.hostRoutes))
             } else if let nic = port.card {
                 let linked = topology.ports.linked(of: port.path.device).compactMap {
                     $0.peer.flatMap { topology.ports[$0] }

@@ -17,6 +17,8 @@ package struct HostEnvironment: Sendable, Equatable {
     package var otherHosts: [Exposure]?
     /// The address at which other nodes reach this one. Behind NAT, no interface has it.
     package var peerAddress: IPAddress?
+    /// The peer addresses of all nodes.
+    package var nodeAddresses: Set<IPAddress> = []
 
     package init(_ state: HostState) { self.state = state }
 }

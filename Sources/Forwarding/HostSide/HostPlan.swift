@@ -92,6 +92,7 @@ package struct HostPlan: Sendable {
         var pair = HostNetwork.Pair(bound: leg.boundInterface, name: leg.interface, mtu: attachment.settings.mtu)
         pair.mac = attachment.settings.mac
         pair.addresses = attachment.settings.addresses
+        pair.routes = routes(of: attachment)
         pair.sysctls = ["ipv6/accept_ra": "0", "ipv4/route_localnet": "1", "ipv4/rp_filter": "1"]
         network.pairs.append(pair)
         descriptions[pair.bound] = "the host's attachment to \(attachment.bridge)"

@@ -19,6 +19,7 @@ package struct InterfaceRequest: Record {
     package var container: String?
     package var aliases: Set<String> = []
     package var hasDefaultRoute = true
+    package var hostRoutes: [Prefix]?
 
     package static let blank = InterfaceRequest()
     package static let spelling = Spelling("InterfaceRequest")
@@ -40,6 +41,9 @@ package struct InterfaceRequest: Record {
         Field(
             "defaultRoute", \.hasDefaultRoute, .flag,
             "Whether the machine's default route may lead here. If not, a way out doesn't publish"),
+        Field(
+            "hostRoutes", \.hostRoutes, .optional(Port.hostRouteList),
+            "Attachments: networks that the host reaches through the gateway. Default: unchanged"),
         Field(
             "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without the interface until the port is collected"
         ),

@@ -94,7 +94,23 @@ extension TopologyEdit {
         (port.owner, port.security, port.quality) = (request.owner, request.security, request.quality)
         port.aliases = request.aliases.subtracting([path.name])
         if let same, same.owner == HostLeg.owner, port.security.isEmpty { port.security = same.security }
+        if request.owner == HostLeg.owner {
+            port.hostRoutes = request.hostRoutes ?? same?.hostRoutes ?? []
+            try refuseOverlappingRoutes(of: port, on: place.host)
+        }
         return port
+    }
+
+    /// The host has one routing table, so a new attachment could otherwise take traffic from an older one.
+    private func refuseOverlappingRoutes(of port: Port, on host: String) throws {
+        for other in topology.ports(on: host, where: { $0.owner == HostLeg.owner && $0.path != port.path }) {
+            for network in port.hostRoutes + port.addresses.map(\.network)
+            where other.hostRoutes.contains(where: network.overlaps) {
+                throw MachineError(
+                    .inUse, network, "overlaps a route through \(other.path.device)",
+                    "change that attachment's --route first")
+            }
+        }
     }
 }
 

@@ -24,6 +24,7 @@ final class RareSettings: Sendable, Equatable {
         var labels: [String: String] = [:]
         var originalName: String?
         var guest: AdoptedNIC?
+        var hostRoutes: [Prefix] = []
     }
     let fields: Fields
 
@@ -71,6 +72,12 @@ extension Port {
     package var owner: String? {
         get { rare?.fields.owner }
         set { change { $0.owner = newValue } }
+    }
+
+    /// Of a host's attachment: networks that the host reaches through the bridge's gateway.
+    package var hostRoutes: [Prefix] {
+        get { rare?.fields.hostRoutes ?? [] }
+        set { change { $0.hostRoutes = newValue } }
     }
 
     /// DHCP and DHCPv6 servers that a router's port relays requests from its network to.

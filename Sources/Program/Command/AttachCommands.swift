@@ -13,6 +13,7 @@ struct AttachCommand: ReportingCommand {
             address, unless security groups forbid it. The interface comes back after a boot.
 
                 selvage attach acme/web --security admin
+                selvage attach acme/web --route 10.0.2.0/24
 
             \(ExitStatus.help)
             """)
@@ -21,15 +22,21 @@ struct AttachCommand: ReportingCommand {
     @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
+    @Option(
+        help:
+            "A network that the host reaches through the bridge's router; may be repeated. \"none\" removes all. Default: unchanged."
+    )
+    var route: [String] = []
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let bridge = try await Objects.resolve(bridge, of: Bridge.kind, client)
         let leg = try HostLeg(named: bridge)
-        let request: Value = [
+        var request: Value = [
             "bridge": .string(bridge), "owner": .string(HostLeg.owner), "security": .array(security.map(Value.string)),
             "addresses": .array(address.map { .string(String($0.prefix { $0 != "/" })) }),
         ]
+        if !route.isEmpty { request["hostRoutes"] = .array(route == ["none"] ? [] : route.map(Value.string)) }
         let settings: Value = try await client.value("PUT", "/v1/interfaces/\(leg.boundInterface)", body: request)
         try output.show(settings.merging(["interface": .string(leg.interface)])) {
             print(

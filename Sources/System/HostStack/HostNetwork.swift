@@ -19,6 +19,8 @@ package struct HostNetwork: Sendable, Equatable {
         /// The next hops of packets with the mark of the pair's ``EgressID``. Such a link has no ARP.
         package var gateways: [IPAddress] = []
         package var gatewayMAC = MACAddress.zero
+        /// Gateways by network, for the main routing table. `nil` if this kind of pair never has such routes.
+        package var routes: [Prefix: IPAddress]?
         /// Index of the NIC that receives the frames which this end sends with ``HostNetwork/sharingMark``.
         package var nic: Int32?
 

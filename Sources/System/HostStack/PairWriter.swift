@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 import Linux
 import Netlink
 import Wire
@@ -26,6 +27,9 @@ struct PairWriter {
     let state: HostState
     let route: RouteNetlink
 
+    /// Tells the node's routes from those that an operator has added through the same interface.
+    private static let routeMetric: UInt32 = 7420
+
     /// Returns whether its state, an address or a route was wrong. Sysctls don't count: udev sets some on each new link.
     ///
     /// - Parameter isKnown: whether the pair had these settings after the last call.
@@ -34,7 +38,10 @@ struct PairWriter {
             let name = "net/\(key.prefix { $0 != "/" })/conf/\(pair.name)\(key.drop { $0 != "/" })"
             if sysctlValue(name) ?? value != value { setSysctl(name, value) }
         }
-        return try [writeRedirection(isKnown: isKnown), writeLink(), writeAddresses(), writeRoutes()].contains(true)
+        return try [
+            writeRedirection(isKnown: isKnown), writeLink(), writeAddresses(), writeRoutes(),
+            writeMainRoutes(isKnown: isKnown),
+        ].contains(true)
     }
 
     private func writeLink() throws -> Bool {
@@ -80,6 +87,24 @@ struct PairWriter {
                     ?? "its route has no effect")
         }
         return !missing.isEmpty
+    }
+
+    private func writeMainRoutes(isKnown: Bool) throws -> Bool {
+        guard let wanted = pair.routes else { return false }
+        // This reads all routes of the host, so it runs only after a start or a change.
+        if !isKnown {
+            try route.removeRoutes(on: pair.name, metric: Self.routeMetric) { network, gateway in
+                wanted[network] != gateway
+            }
+        }
+        var wasMissing = false
+        for (network, gateway) in wanted {
+            do {
+                try route.addRoute(to: network, via: gateway, metric: Self.routeMetric)
+                wasMissing = true
+            } catch let error as SystemError where error.code == EEXIST {}
+        }
+        return wasMissing
     }
 
     private func writeRedirection(isKnown: Bool) throws -> Bool {

@@ -42,6 +42,33 @@ extension RouteNetlink {
         }
     }
 
+    /// Removes some of the main table's routes through gateways on one link. This reads all routes of the host.
+    package func removeRoutes(on name: String, metric: UInt32, where isObsolete: (Prefix, _ gateway: IPAddress) -> Bool)
+        throws
+    {
+        let link = try index(of: name)
+        let requests: [NetlinkMessage] = try socket.list(routeRequest(family: 0), "list routes") { reader in
+            guard var header = Self.routeHeader(reader), header.rtm_table == Self.mainTable,
+                let found = Self.egress(reader), found.metric == metric, found.links == [link]
+            else { return nil }
+            var (destination, gateway): (IPAddress?, IPAddress?) = (nil, nil)
+            reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
+                if type == 1 { destination = IPAddress(bytes: value, found.family) }  // RTA_DST
+                if type == 5 { gateway = IPAddress(bytes: value, found.family) }  // RTA_GATEWAY
+            }
+            guard let destination, let gateway, isObsolete(Prefix(destination, length: found.prefixLength), gateway)
+            else { return nil }
+            var request = NetlinkMessage(type: Self.deleteRoute)
+            header.rtm_flags = 0
+            request.append(header)
+            request.attribute(1, bytes: destination.bytes)
+            request.attribute(4, link)  // RTA_OIF
+            request.attribute(6, metric)  // RTA_PRIORITY
+            return request
+        }
+        for var request in requests { try socket.request(&request, "remove a route through \(name)") }
+    }
+
     /// The route that the host uses for a destination; `nil` if it has none, or if the address is its own.
     ///
     /// - Parameter input: the link by which a forwarded packet arrives. The kernel then checks its source too.

@@ -5,7 +5,7 @@
 #   run.sh BINARY mishaps [SEED...]                  encrypted labs of Tests/System/Mishaps in one guest, with both engines
 #   run.sh BINARY tracking                           Tests/System/Lab/tracking.sh in one guest, whose kernel has conntrack zones
 #   run.sh BINARY balancing [SCENE...]               the same for Tests/System/Cluster/balancing.py
-#   run.sh BINARY adoption [SCENE...]                the same for adoption.py and renames.py
+#   run.sh BINARY adoption [SCENE...]                the same for adoption.py, renames.py and attachments.py
 #   run.sh BINARY bench PART TOOL [EARLIER-BINARY]   a part of Tests/Bench, with instructions as the clock
 set -u
 binary=$(realpath "$1") parts=${2:-traffic doctor neighbors}

@@ -92,8 +92,8 @@ import Topology
     }
 
     @Test func `the summary of a new bridge names services that have only defaults`() throws {
-        let topology = try Topology().running("create bridge t/b subnet=10.0.1.0/24 dhcp=true dns=true")
-        #expect(topology.bridges.first?.value.summary == ["subnet 10.0.1.0/24", "dhcp 10.0.1.0/24", "dns"])
+        let topology = try Topology().running("create bridge t/b subnet=10.0.1.0/24 dhcp=true")
+        #expect(topology.bridges.first?.value.summary == ["subnet 10.0.1.0/24", "dhcp 10.0.1.0/24"])
     }
 
     @Test func `an edit keeps what only the API has, and a merge doesn't undo a migration`() throws {

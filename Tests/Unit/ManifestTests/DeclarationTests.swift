@@ -15,7 +15,7 @@ import Wire
 
     /// Only the API has these.
     private static let bindingKeys = [
-        "next", "keep", "published", "container", "novaMetadata", "originalName", "guest",
+        "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes",
     ]
 
     init() throws {
@@ -24,7 +24,7 @@ import Wire
         // Fields and kinds that manifests don't have.
         let container: Value = [
             "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60), "container": "c1",
-            "originalName": "quiet/old",
+            "originalName": "quiet/old", "hostRoutes": ["10.96.0.0/12"],
             "guest": ["id": "incus 1", "name": "b", "host": "h1", "interface": "veth1", "deletedAt": .integer(9)],
             "next": ["host": "h2", "interface": "sv1"],
             "published": [

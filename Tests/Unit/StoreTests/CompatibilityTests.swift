@@ -255,6 +255,20 @@ import Wire
         return operations.map { Transaction(time: 2300, operations: $0) }
     }
 
+    /// A host's attachment with routes.
+    private static var commandsOfFormat13: [Transaction] {
+        let nodes = [1, 21, 22].map { (number: UInt64) in
+            NodeRecord(
+                id: NodeID(number), name: "n\(number)", role: .voter, peerAddress: "192.0.2.\(number):7420",
+                apiAddress: "192.0.2.\(number):7421", version: "0.5.0", format: 13)
+        }
+        var port = Port(path: PortPath(device: DevicePath(tenant: "guests", name: "lan"), name: "n1"), kind: .bridge)
+        port.owner = Port.attachmentOwner
+        port.hostRoutes = ["10.96.0.0/12", "fd00:96::/108"].compactMap { try? Prefix(parsing: $0) }
+        let operations: [[Transaction.Operation]] = [nodes.map { .putNode($0) }, [.setFormat(13)], [.put(.port(port))]]
+        return operations.map { Transaction(time: 2400, operations: $0) }
+    }
+
     private static func entries(_ version: Int) -> [Entry] {
         var entries = [
             Entry(term: 1, index: 1, content: .nothing),
@@ -268,7 +282,7 @@ import Wire
         let formats = [
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
-            (11, commandsOfFormat11), (12, commandsOfFormat12),
+            (11, commandsOfFormat11), (12, commandsOfFormat12), (13, commandsOfFormat13),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -308,7 +322,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -332,7 +346,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13]) func `this version still writes what earlier ones wrote`(
         _ version: Int
     )
         throws

@@ -186,9 +186,18 @@ extension Port: ObjectType {
             get: \.guest, set: { $0.guest = $1 }
         )
         .changed(by: .operatorsEnforce).only(in: .api).since(12),
+        Field(
+            "hostRoutes", hostRouteList, "Attachments: networks that the host reaches through the gateway; 16 at most",
+            get: \.hostRoutes, set: { $0.hostRoutes = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(13),
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
             .only(in: .api).always(),
     ]
+
+    package static let hostRouteList = Form<[Prefix]>.list(.addressOrNetwork).refusing(
+        "has more than 16 networks", "use fewer, wider ones"
+    ) { $0.items.count > 16 }
 
     private static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
         "has more than 16 entries", "remove some"

@@ -233,6 +233,8 @@ final class HostService: NodeService {
     {
         var environment = HostEnvironment(state)
         environment.peerAddress = splitAddress(identity.peerAddress).flatMap { IPAddress($0.host) }
+        environment.nodeAddresses = Set(
+            replica.state.nodes.values.compactMap { splitAddress($0.peerAddress).flatMap { IPAddress($0.host) } })
         environment.listeners =
             DroppedErrors.attempt("published ports may hide servers of the host") {
                 try progress.servers.find(at: desired.contestedPorts)

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+import HostStack
+import Machines
+import Topology
+import Wire
+
+extension HostPlan {
+    /// The gateways by network. A route that could cut the host off becomes an issue instead.
+    mutating func routes(of attachment: DesiredHostState.Attachment) -> [Prefix: IPAddress] {
+        var routes: [Prefix: IPAddress] = [:]
+        for network in attachment.routes {
+            func refuse(_ reason: String, _ remedy: String) {
+                let cause = "the host can't route \(network) through \(attachment.bridge): \(reason)"
+                issues.append(
+                    Issue(subject: attachment.leg.boundInterface, cause: cause, remedy: remedy, isRefusal: true))
+            }
+            let own = attachment.settings.addresses.first { $0.address.family == network.family }
+            if let conflict = conflict(with: network, beside: attachment.leg.interface) {
+                refuse("it overlaps \(conflict)", "give selvage attach --route a network that the host doesn't use")
+            } else if let gateway = own.flatMap(attachment.settings.gateway) {
+                routes[network] = gateway
+            } else {
+                refuse("the bridge has no gateway of that address family", "link a router to the bridge")
+            }
+        }
+        return routes
+    }
+
+    private func conflict(with route: Prefix, beside interface: String) -> String? {
+        if let reserved = EgressPolicy.hostOnly.first(where: route.overlaps) {
+            return "the reserved network \(reserved)"
+        }
+        for (link, addresses) in state.addresses.sorted(by: { $0.key < $1.key }) where link != interface {
+            if let own = addresses.first(where: { $0.network.overlaps(route) }) {
+                return "\(own.network) of the interface \(link)"
+            }
+        }
+        return desired.tunnelAddresses.union(environment.nodeAddresses).filter(route.contains).min().map {
+            "the node at \($0)"
+        }
+    }
+}
