@@ -39,6 +39,7 @@ def test_planted_bugs_are_found(model):
     simulate(model, "--mutants", "--seeds", MUTANT_RUNS[model], *by_depth([], ["--search"]))
 
 
+@mark.long
 def test_flows_of_64_hosts():
     simulate("flows", "--from", SEED, "--hosts", 64, "--seeds", 2)
 

@@ -41,9 +41,9 @@ def test_without_xfrm(script):
     case("Lab/boundary.sh", **by_depth({"STEPS": 11, "CASES": "no"}, {"STEPS": 33})),
     case("Cluster/dense.py"),
     case("Lab/connections.sh"),
-    case("Lab/frames.sh"),
-    case("Lab/migrate.sh", MOST=100),
-    case("Lab/sight.sh", "traffic"),
+    case("Lab/frames.sh", marks=[mark.long]),
+    case("Lab/migrate.sh", MOST=100, marks=[mark.long]),
+    case("Lab/sight.sh", "traffic", marks=[mark.long]),
     case("Lab/tracking.sh", ZONES="no", TABLE="own", FLOWS=1000, COUNT=300),
 )
 def test_lab(script):

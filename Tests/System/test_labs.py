@@ -53,7 +53,7 @@ def test_feature(script):
 @mark.heavy
 @scripts(
     case("Lab/gateways.sh", DAEMON="bird", name="gateways-bird", marks=[mark.exclusive("test-gateways")]),
-    case("Lab/sessions.sh", DAEMON="frr", name="sessions-frr"),
+    case("Lab/sessions.sh", DAEMON="frr", name="sessions-frr", marks=[mark.long]),
     case("Lab/asymmetric.sh"),
     case("Lab/evpn.sh"),
     case("Lab/fabric.sh"),
