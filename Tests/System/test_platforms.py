@@ -11,6 +11,8 @@ from harness.settings import BINARY, BUILD, EXAMPLES, ROOT
 from pytest import fixture, mark, param
 
 pytestmark = [mark.platforms, mark.long, mark.needs("root", "swiftc")]
+OPENRC = Script("Integrations/openrc.sh")
+ARM64 = Script("Guests/arm64.sh")
 
 
 @fixture(scope="module")
@@ -76,7 +78,7 @@ def test_on_debian_13(static, script):
 
 
 def test_openrc(static):
-    Script("Integrations/openrc.sh").run(static, binary=False)
+    OPENRC.run(static, binary=False)
 
 
 def test_apparmor_rules_compile(work):
@@ -88,4 +90,4 @@ def test_apparmor_rules_compile(work):
 @mark.timeout(7200, func_only=True)
 def test_arm64():
     run("Packaging/cross-arm64")
-    Script("Guests/arm64.sh").run(binary=False)
+    ARM64.run(binary=False)

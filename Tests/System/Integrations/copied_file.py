@@ -6,7 +6,18 @@ import subprocess
 import sys
 import tempfile
 
-from rack import BINARY, HERE, Guest, check, each, finish, found, output, servers, wait_for
+from rack import (
+    BINARY,
+    HERE,
+    Guest,
+    check,
+    each,
+    finish,
+    found,
+    output,
+    servers,
+    wait_for,
+)
 
 NETWORK = "tenants: { t: { bridges: { lan: { subnet: 10.0.1.0/24 } } } }"
 TRACES = """find /etc /usr -xdev; find /run /var/lib -maxdepth 1 -name '*selvage*'; ip -brief link | cut -d ' ' -f 1; nft list tables

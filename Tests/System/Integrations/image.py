@@ -3,7 +3,19 @@
 import os
 import re
 
-from rack import TINY, boot, check, documented, finish, output, prepare, refused, servers, serves, wait_for
+from rack import (
+    TINY,
+    boot,
+    check,
+    documented,
+    finish,
+    output,
+    prepare,
+    refused,
+    servers,
+    serves,
+    wait_for,
+)
 
 ARCHIVE = f"{servers.ROOT}/.build/image/selvage.tar"
 NETWORK = """tenants: { t: { bridges: { lan: { subnet: 10.0.1.0/24, ports: { www: { address: 10.0.1.11/24, host: n1, interface: tap0 } } } },

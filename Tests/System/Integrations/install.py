@@ -5,7 +5,17 @@ STATIC and RELEASED name the static binary and that of 0.4.0.
 """
 import os
 
-from rack import INSTALL, boot, check, finish, output, prepare, refused, servers, wait_for
+from rack import (
+    INSTALL,
+    boot,
+    check,
+    finish,
+    output,
+    prepare,
+    refused,
+    servers,
+    wait_for,
+)
 
 prepare("platforms")
 STATIC = os.environ["STATIC"]
