@@ -89,7 +89,8 @@ extension FabricTables {
         }
         for path in difference.routersOfPools(previous.topology, topology).subtracting(routersToFill) {
             guard let index = indexOfRouter[path], let router = topology.routers[path],
-                policy.updateServers(of: path, pools: difference.pools, before: old.policy)
+                policy.updateServers(
+                    of: path, pools: difference.changedPools(of: path, in: topology), before: old.policy)
             else {
                 routersToFill.insert(path)
                 continue

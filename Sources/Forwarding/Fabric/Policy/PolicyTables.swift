@@ -152,7 +152,7 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     mutating func updateServers(of router: DevicePath, pools changed: Set<DevicePath>, before: PolicyTables) -> Bool {
         guard let index = indexOfTranslation[router], let old = translationPrograms[Int(index)] else { return false }
         var members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []
-        for path in changed where path.tenant == router.tenant {
+        for path in changed {
             guard let pool = before.indexOfPool[path].map(Int.init) else { return false }
             members.append((path.name, before.pools[pool]?.members ?? [], pools[pool]?.members ?? []))
         }

@@ -65,11 +65,18 @@ extension Port {
 }
 
 extension TopologyDifference {
+    /// The changed pools that a router's VIPs use.
+    func changedPools(of router: DevicePath, in topology: Topology) -> Set<DevicePath> {
+        let names = Set(pools.lazy.filter { $0.tenant == router.tenant }.map(\.name))
+        let vips = topology.routers[router]?.translation.virtual ?? []
+        return Set(
+            vips.lazy.filter { names.contains($0.pool) }.map { DevicePath(tenant: router.tenant, name: $0.pool) })
+    }
+
     /// False if each changed pool has members behind the same links of the router as before.
     func poolsMayChangeHairpins(of router: DevicePath, _ old: Topology, _ new: Topology) -> Bool {
         let links = new.bridgeLinks(of: router)
-        return pools.contains { path in
-            guard path.tenant == router.tenant else { return false }
+        return changedPools(of: router, in: new).contains { path in
             let (before, after) = (old.pools[path]?.members ?? [], new.pools[path]?.members ?? [])
             return links.contains { link in
                 before.contains { link.isOnLink($0.address) } != after.contains { link.isOnLink($0.address) }

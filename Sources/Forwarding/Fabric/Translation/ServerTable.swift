@@ -19,32 +19,70 @@ struct ServerEntry: Hashable, Comparable {
     }
 }
 
+/// Joined port ranges, so that repeated ones take no memory.
+private struct PortUnion {
+    private var all = RangeSet<Int>()
+    private var targets = RangeSet<Int>()
+
+    /// - Parameter isNamed: whether the ports are targets, unless they are too many.
+    mutating func add(_ ranges: [PortRange], isNamed: Bool) {
+        let ports = RangeSet(ranges.map { Int($0.first)..<Int($0.last) + 1 })
+        all.formUnion(ports)
+        if isNamed, ports.ranges.reduce(0, { $0 + $1.count }) <= TranslationView.portsPerTarget {
+            targets.formUnion(ports)
+        }
+    }
+
+    var ranges: [(ports: PortRange, isTarget: Bool)] {
+        [(targets, true), (all.subtracting(targets), false)].flatMap { set, isTarget in
+            set.ranges.map { (PortRange(UInt16($0.lowerBound), UInt16($0.upperBound - 1)), isTarget) }
+        }
+    }
+}
+
+/// The servers of a router's DNAT rules.
+struct RuleServers {
+    private var ports: [ServerPorts.Service: PortUnion] = [:]
+
+    mutating func add(_ target: TranslationTarget, matching condition: Condition) {
+        let matched = condition.isInverted ? Condition() : condition
+        let asked = matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
+        let protocols =
+            matched.ipProtocol.flatMap { $0.isInverted ? nil : [$0.value] } ?? [
+                IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp,
+            ]
+        let named = condition.ipProtocol.flatMap { $0.isInverted ? nil : $0.value }
+        for index in 0..<target.count {
+            for number in protocols {
+                ports[.init(address: target.address(index), ipProtocol: number), default: PortUnion()].add(
+                    target.ports.map { [$0] } ?? asked, isNamed: target.ports != nil && number == named)
+            }
+        }
+    }
+
+    var entries: [ServerEntry] {
+        ports.flatMap { service, union in
+            union.ranges.map { ServerEntry(service.address, service.ipProtocol, $0.ports, isTarget: $0.isTarget) }
+        }
+    }
+}
+
 /// The ports for which a router's VIPs use one pool.
 struct PoolUse {
-    private var ports: [UInt8: (all: RangeSet<Int>, targets: RangeSet<Int>)] = [:]
+    private var ports: [UInt8: PortUnion] = [:]
 
     mutating func add(_ vip: VirtualAddress) {
-        let asked = RangeSet(vip.ports.map { Int($0.first &+ vip.portOffset)..<Int($0.last &+ vip.portOffset) + 1 })
-        ports[vip.ipProtocol, default: (RangeSet(), RangeSet())].all.formUnion(asked)
-        if asked.ranges.reduce(0, { $0 + $1.count }) <= TranslationView.portsPerTarget {
-            ports[vip.ipProtocol]?.targets.formUnion(asked)
-        }
+        let asked = vip.ports.map { PortRange($0.first &+ vip.portOffset, $0.last &+ vip.portOffset) }
+        ports[vip.ipProtocol, default: PortUnion()].add(asked, isNamed: true)
     }
 
     func entries(of members: [PoolMember]) -> Set<ServerEntry> {
         var entries: Set<ServerEntry> = []
-        for (ipProtocol, asked) in ports {
-            let others = asked.all.subtracting(asked.targets)
+        for (ipProtocol, union) in ports {
+            let asked = union.ranges
             for member in members {
-                if let port = member.port {
-                    entries.insert(ServerEntry(member.address, ipProtocol, PortRange(port, port), isTarget: true))
-                    continue
-                }
-                for (set, isTarget) in [(asked.targets, true), (others, false)] {
-                    for range in set.ranges {
-                        let ports = PortRange(UInt16(range.lowerBound), UInt16(range.upperBound - 1))
-                        entries.insert(ServerEntry(member.address, ipProtocol, ports, isTarget: isTarget))
-                    }
+                for (ports, isTarget) in member.port.map({ [(ports: PortRange($0, $0), isTarget: true)] }) ?? asked {
+                    entries.insert(ServerEntry(member.address, ipProtocol, ports, isTarget: isTarget))
                 }
             }
         }
@@ -60,7 +98,7 @@ final class ServerTable {
     let internalAddresses: AddressGroupProgram
     let ports: ServerPorts
     let targetPorts: ServerPorts
-    /// Sorted. An entry repeats if several pools or rules have it.
+    /// Sorted. An entry repeats if several pools have it.
     private let entries: [ServerEntry]
     private let floating: [Prefix]
     private let arena = Arena()

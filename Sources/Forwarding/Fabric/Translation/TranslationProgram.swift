@@ -98,7 +98,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var destinationLines: [ChainSource.Line] = []
         var sourceLines: [ChainSource.Line] = []
         var returns: Set<Prefix> = []
-        var entries: [ServerEntry] = []
+        var ruleServers = RuleServers()
         var poolUses: [String: PoolUse] = [:]
         // Virtual addresses take precedence over rules.
         for (place, virtual) in translation.virtual.enumerated() {
@@ -113,7 +113,6 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
                     kind: .pool, hasPorts: true, rule: Int32(translation.rules.count + place), first: virtual.address,
                     count: 1, ports: PortRange(0, 0), base: -1, pool: index, portOffset: virtual.portOffset))
         }
-        for (name, use) in poolUses { entries += use.entries(of: pool(name).members) }
         for (place, rule) in translation.rules.enumerated() {
             var line = ChainSource.Line(
                 place: place, condition: rule.condition, action: .translate, target: Int32(targets.count))
@@ -125,7 +124,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             case .destination(let target):
                 destinationLines.append(line)
                 targets.append(TargetRecord(target, place, rule.condition))
-                if rule.origin != .masqueradedPort { entries += target.entries(matching: rule.condition) }
+                if rule.origin != .masqueradedPort { ruleServers.add(target, matching: rule.condition) }
             case .source(let target):
                 sourceLines.append(line)
                 targets.append(TargetRecord(target, .source, place))
@@ -160,6 +159,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         let programs = [
             returns, Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
         ].map { AddressGroupProgram(.router(router.path), $0) }
+        var entries = ruleServers.entries
+        for (name, use) in poolUses { entries += use.entries(of: pool(name).members) }
         servers = ServerTable(
             .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) }.sorted())
         self.poolUses = poolUses
@@ -203,27 +204,6 @@ extension TargetRecord {
 }
 
 extension TranslationTarget {
-    /// The servers of a DNAT rule.
-    fileprivate func entries(matching condition: Condition) -> [ServerEntry] {
-        let matched = condition.isInverted ? Condition() : condition
-        let asked = matched.destinationPorts.flatMap { $0.isInverted ? nil : Array($0.value) } ?? [PortRange(0, .max)]
-        let protocols =
-            matched.ipProtocol.flatMap { $0.isInverted ? nil : [$0.value] } ?? [
-                IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp,
-            ]
-        let isNarrow = ports.map { Int($0.last) - Int($0.first) < TranslationView.portsPerTarget } ?? false
-        let named = condition.ipProtocol.flatMap { $0.isInverted ? nil : $0.value }
-        var entries: [ServerEntry] = []
-        for index in 0..<count {
-            for number in protocols {
-                for range in ports.map({ [$0] }) ?? asked {
-                    entries.append(ServerEntry(address(index), number, range, isTarget: isNarrow && number == named))
-                }
-            }
-        }
-        return entries
-    }
-
     var prefixes: Set<Prefix> { Set((0..<count).map { Prefix(address($0), length: first.family.width) }) }
 }
 
