@@ -64,6 +64,11 @@ extension HostPlan {
         for attachment in attachments { addRules(from: attachment) }
         for attachment in attachments {
             let to = "oifname \"\(attachment.leg.interface)\""
+            // Another program's DNAT must not follow the attachment's routes into the tenant.
+            for family in Transit.families where attachment.routes.contains(where: { $0.family == family }) {
+                let own = attachment.settings.addresses.map(\.network).filter { $0.family == family }
+                if !own.isEmpty { append("forward", "\(to) \(family.keyword) daddr != \(set(own.outermost)) drop") }
+            }
             append("forward", "\(to) ct status dnat accept", "\(to) drop")
             append("outward", "\(to) ct status dnat masquerade")
         }

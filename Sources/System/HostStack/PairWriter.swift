@@ -100,7 +100,7 @@ struct PairWriter {
         var wasMissing = false
         for (network, gateway) in wanted {
             do {
-                try route.addRoute(to: network, via: gateway, metric: Self.routeMetric)
+                try route.addRoute(to: network, via: gateway, on: pair.name, metric: Self.routeMetric)
                 wasMissing = true
             } catch let error as SystemError where error.code == EEXIST {}
         }

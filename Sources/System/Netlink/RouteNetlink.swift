@@ -289,7 +289,9 @@ package struct RouteNetlink: Sendable {
     /// Adds a route through a gateway.
     ///
     /// - Parameter metric: the kernel's metric; lower is preferred.
-    package func addRoute(to destination: Prefix, via gateway: IPAddress, metric: UInt32 = 0) throws {
+    package func addRoute(to destination: Prefix, via gateway: IPAddress, on link: String? = nil, metric: UInt32 = 0)
+        throws
+    {
         var message = NetlinkMessage(type: 24, flags: RouteNetlink.create | RouteNetlink.exclusive)
         message.append(
             rtmsg(
@@ -298,6 +300,7 @@ package struct RouteNetlink: Sendable {
                 rtm_scope: 0, rtm_type: 1, rtm_flags: 0))
         if destination.length > 0 { message.attribute(1, bytes: destination.address.bytes) }
         message.attribute(5, bytes: gateway.bytes)
+        if let link { message.attribute(4, try index(of: link)) }  // RTA_OIF
         if metric > 0 { message.attribute(6, metric) }  // RTA_PRIORITY
         try socket.request(&message, "add the route to \(destination) via \(gateway)")
     }

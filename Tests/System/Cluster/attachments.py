@@ -55,6 +55,8 @@ def routes(lan):
     for place, name in (lan.router, b"LAN"), (stranger, b"other tenant"):
         connect(place, "10.0.2.80", 9, socket.SOCK_DGRAM).send(name)
         assert ask(place, "10.0.2.80", 80) is None
+    sh(host, "nft 'table ip foreign { chain in { type nat hook prerouting priority -100; tcp dport 8080 dnat to 10.0.2.80:80; }; }'")
+    check("another program's DNAT doesn't lead into the tenant", ask(lan.router, "192.0.2.1", 8080) is None)
     connect(host, "10.0.2.80", 9, socket.SOCK_DGRAM).send(b"host")
     check("neither the LAN nor another tenant can use them", listener.recv(100) == b"host")
 

@@ -16,6 +16,8 @@ package struct HostBridgeWriter: Sendable {
     /// Guard chains that this kernel lacks a module for. Each attempt would run modprobe.
     private var unsupportedGuards: Set<String> = []
     private var closedLinks: Set<Int32> = []
+    private var turn: Int32 = 0
+    private static let turns: Int32 = 16
 
     package init() throws { route = try RouteNetlink() }
 
@@ -102,7 +104,9 @@ package struct HostBridgeWriter: Sendable {
             [:], [:], [:]
         )
         let members = Dictionary(grouping: survey.links.all, by: \.master)
-        let wasClosed = exchange(&closedLinks, with: [])
+        // `sysctl --system` may open links again, so each call closes some of them anew.
+        turn = (turn + 1) % Self.turns
+        let wasClosed = exchange(&closedLinks, with: []).filter { $0 % Self.turns != turn }
         for relay in relays {
             guard let guest = survey.links[relay.guestIndex] else { continue }
             do {
