@@ -27,9 +27,9 @@ struct InstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "install", abstract: "Install or upgrade this binary, with its service, plugins and completions.",
         discussion: """
-            Restarts the service if it is running. Refuses if Selvage is installed as a package.
+            Needs root. Restarts the service if it is running. Refuses if Selvage is installed as a package.
 
-                sudo ./selvage install
+                selvage install --prefix /usr
             """)
 
     @OptionGroup var options: InstallOptions
@@ -49,7 +49,7 @@ struct UninstallCommand: AsyncParsableCommand {
             This host's workloads lose their network. The node's data stays. To retire the host, run selvage cluster remove first: \
             a stopped voter can cost the cluster its quorum.
 
-                sudo selvage uninstall
+                selvage uninstall --dry-run
             """)
 
     @OptionGroup var options: InstallOptions

@@ -27,7 +27,10 @@ def renames(lan):
         for place, target, number in (client.place, address, 8080), (box, address, 8080), (lan.hosts[0], address, 8080), (lan.far, host_address(2), 81):
             answers("vm", place, target, number)
         server.lease()
-        return server.addresses[4] == address and [row["name"] for row in report(lan, "find", address)] == [port]
+        assert server.addresses[4] == address, f"the lease changed from {address} to {server.addresses[4]}"
+        found = [row["name"] for row in report(lan, "find", address)]
+        assert found == [port], f"{address} is at {found}"
+        return True
 
     lan.ask("n1", "rename", "port", "vm", "www", "--wait")
     check("a renamed port keeps its MAC", report(lan, "get", "port", "shop/b1/www")["mac"] == server.mac)
