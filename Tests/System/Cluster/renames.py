@@ -37,7 +37,8 @@ def renames(lan):
     check("its connections", all(say(session) for session in sessions))
     check("its lease and its references", works("shop/b1/www"))
     lan.ask("n1", "undo", "--wait")
-    check("also over an undo", all(say(session) for session in sessions) and works("shop/b1/vm"))
+    check("an undo keeps the MAC", report(lan, "get", "port", "shop/b1/vm")["mac"] == server.mac)
+    check("and all the rest", all(say(session) for session in sessions) and works("shop/b1/vm"))
     lan.ask("n1", "rename", "security-group", "web", "frontend", "--wait")
     check("a renamed group keeps its members", all(say(session) for session in sessions) and answers("vm", lan.far, host_address(1), 80))
     gateway = sh(box, "ping -c 1 -W 20 10.0.1.1 >/dev/null; ip neighbor show 10.0.1.1").split()[4]

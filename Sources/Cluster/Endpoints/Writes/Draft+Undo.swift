@@ -43,7 +43,7 @@ extension Draft {
                 remedy: "undo that first: selvage history \(change.key.kind.name) \(change.key.name)")
         }
         guard collisions.isEmpty else { throw APIError(.conflict, collisions) }
-        let changes = inverses.compactMap(\.self).filter { $0.before != $0.after }
+        let changes = inverses.compactMap(\.self).filter { $0.before != $0.after }.keepingMACsOfRenamedPorts()
         isUndo = true
         for change in changes where change.after == nil { delete(change.key, cascade: false, for: call.caller) }
         for case let object? in changes.map(\.after) { put(object) }
@@ -62,6 +62,22 @@ extension Draft {
                 }
                 return try !record.changes(where: keys.contains).isEmpty
             }
+    }
+}
+
+extension [ObjectChange] {
+    /// A restored port learns its MAC again, but one that only gets its old name back still has the same workload.
+    fileprivate func keepingMACsOfRenamedPorts() -> Self {
+        var deleted = DeletedPorts(compactMap { $0.after == nil ? $0.before?.as(Port.self) : nil })
+        return map { change in
+            guard change.before == nil, var port = change.after?.as(Port.self),
+                let old = deleted.takePredecessor(of: port)
+            else { return change }
+            port.keepMAC(of: old)
+            var change = change
+            change.after = TopologyObject(port)
+            return change
+        }
     }
 }
 
