@@ -128,11 +128,11 @@ image: setup-image static  ## a container image, as the OCI archive .build/image
 	Packaging/image/build $(STATIC) .build/image/selvage.tar
 
 install: build       ## the files of `selvage install`, with PREFIX and below DESTDIR; the service isn't restarted
-	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(DESTDIR)'
+	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'
 	strip --strip-debug '$(DESTDIR)$(PREFIX)/bin/selvage'
 
 uninstall: build     ## remove what install made; a node's files stay
-	$(BIN) uninstall --files-only --prefix '$(PREFIX)' --root '$(DESTDIR)'
+	$(BIN) uninstall --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'
 
 clean:               ## remove what was built
 	swift package clean

@@ -84,6 +84,10 @@ def test_unusable_prefix(work, prefix):
     assert not files(work)
 
 
+def test_empty_root_is_refused():
+    assert "--root is empty" in selvage("uninstall", "", "--dry-run", status=64)
+
+
 @mark.needs("namespaces")
 def test_man_pages_lack_the_host_name(work):
     run("unshare", "--map-root-user", "--uts", "sh", "-c", 'hostname builder17 && "$@"', "sh", ROOT / "Packaging/man-pages", BINARY, work)

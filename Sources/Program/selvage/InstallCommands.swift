@@ -14,6 +14,11 @@ struct InstallOptions: ParsableArguments {
     @Flag(help: "Leave the running service alone.") var filesOnly = false
     @Flag(help: "Only print what would change.") var dryRun = false
 
+    func validate() throws {
+        // A script's unset variable must not select the running host.
+        if root == "" { throw ValidationError("--root is empty: name a directory, or leave it out for this host") }
+    }
+
     func installation() throws -> Installation {
         func script(_ shell: CompletionShell) -> String { Selvage.completionScript(for: shell) + "\n" }
         return try Installation(

@@ -20,6 +20,7 @@ from rack import (
 )
 
 NETWORK = "tenants: { t: { bridges: { lan: { subnet: 10.0.1.0/24 } } } }"
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 TRACES = """find /etc /usr -xdev; find /run /var/lib -maxdepth 1 -name '*selvage*'; ip -brief link | cut -d ' ' -f 1; nft list tables
     pgrep -l '^sel' || true"""
 
@@ -53,10 +54,8 @@ found(hosts, network=NETWORK)
 for host, address in (packaged[0], "10.0.1.11"), (copied, "10.0.1.13"):
     wait_for(lambda host=host, address=address: host.run(f"selvage attach t/lan --address {address}"), 120, "an attachment")
 forwards("to a packaged node")
-boot_id = copied.run("cat /proc/sys/kernel/random/boot_id; systemd-run --quiet --on-active=1 systemctl reboot")
-output("ssh", "-F", f"{os.environ['GUESTS']}/ssh_config", "-O", "exit", copied.name)
-wait_for(lambda: boot_id != output("sh", "-c", 'sleep 2; timeout 30 ssh -F $GUESTS/ssh_config -S none h3 cat /proc/sys/kernel/random/boot_id'
-                                   f" 2>/dev/null || echo {boot_id}"), 600, "the reboot")
+boot_id = copied.run(f"{BOOT_ID}; systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1 systemctl reboot")
+wait_for(lambda: copied.run(BOOT_ID) != boot_id, 600, "the reboot")
 forwards("after a reboot")
 copied.run("selvage uninstall")
 changed = before ^ set(copied.run(TRACES).splitlines())

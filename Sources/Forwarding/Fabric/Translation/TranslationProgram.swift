@@ -162,7 +162,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var entries = ruleServers.entries
         for (name, use) in poolUses { entries += use.entries(of: pool(name).members) }
         servers = ServerTable(
-            .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) }.sorted())
+            .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) })
         self.poolUses = poolUses
         let arena = Arena()
         let made = TranslationView(
