@@ -40,7 +40,6 @@ package final class APIServer: Sendable {
         let local = APIResponder(
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: true) },
             identify: { [host = node.name] _ in Caller(.localOperator, role: .operator, host: host) })
-        try await serve(at: .socket(socket), local)
         let remote = APIResponder(
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: false) },
             onCertificate: { [self] certificate in
@@ -52,6 +51,8 @@ package final class APIServer: Sendable {
                 return caller
             })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
+        // Last, because scripts take a reply on the socket to mean that the node is up.
+        try await serve(at: .socket(socket), local)
     }
 
     private func otherEndpoint(for head: HTTPRequestHead, _ target: RequestTarget, isLocal: Bool) -> Endpoint? {
