@@ -52,12 +52,16 @@ package struct Alarm: Hashable, Sendable {
         case evpn
         case ports
         case pool
+        case vip
         case monitors
         case monitorPorts = "monitor-ports"
         case records
         // OpenStack.
         case neutron
         case metadata
+        // Kubernetes.
+        case kubernetes
+        case kubernetesNode = "kubernetes-node"
 
         /// Whether `cluster status` shows it too, and ends with 1. That excludes what is normal while a host is maintained,
         /// and what is a tenant's matter.

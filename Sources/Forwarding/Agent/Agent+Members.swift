@@ -40,7 +40,7 @@ extension Agent {
     package func withCurrentMembers(_ stored: Topology) -> Topology {
         var result = stored
         let inForce = topology.pools
-        for var pool in stored.pools.values where pool.followsWorkloads {
+        for var pool in stored.pools.following.values {
             pool.members = inForce[pool.path]?.members ?? []
             result.pools[pool.path] = pool
         }

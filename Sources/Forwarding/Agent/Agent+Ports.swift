@@ -30,7 +30,7 @@ extension Agent {
         return wanted.compactMap { wanted in
             let address = wanted.key.address
             guard let router = names[wanted.key.zone],
-                let blocks = Agent.blocks(of: address, topology.routers[router])
+                let blocks = Agent.blocks(of: address, topology.routers[router], in: topology)
             else { return nil }
             return PortDemand(
                 pool: PortBlock.pool(address, of: router), blocks: wanted.blocks ?? blocks,
@@ -78,7 +78,7 @@ extension Agent {
         let (names, topology) = translatingRouters
         let held = state.withPorts { ports in ports.pools.filter { !$0.blocks.isEmpty }.map(\.key) }
         let scarce = held.filter { key in
-            guard let router = names[key.zone], let blocks = Agent.blocks(of: key.address, topology.routers[router])
+            guard let router = names[key.zone], let blocks = Agent.blocks(of: key.address, topology.routers[router], in: topology)
             else { return false }
             return isScarce(PortBlock.pool(key.address, of: router), blocks)
         }
@@ -100,8 +100,8 @@ extension Agent {
     }
 
     /// Range of the blocks that a router's rules can use for an address.
-    private static func blocks(of address: IPAddress, _ router: Router?) -> Range<UInt32>? {
-        guard let router, !router.translation.isEmpty else { return nil }
+    private static func blocks(of address: IPAddress, _ router: Router?, in topology: Topology) -> Range<UInt32>? {
+        guard let router, topology.translates(router) else { return nil }
         var ranges: [PortRange] = []
         for rule in router.translation.rules {
             switch rule.action {
@@ -123,8 +123,9 @@ extension Agent {
     static func likelyAddresses(of router: Router, in topology: Topology) -> Set<TranslationPorts.Key> {
         var addresses: Set<IPAddress> = []
         // Health checks from this host, and clients next to a pool's members, reach the members from the router's own addresses.
-        if !router.translation.virtual.isEmpty {
-            for port in topology.ports(of: router.path) where !port.isMonitor && !port.path.isOutside {
+        let hasVIPs = topology.vips.count(of: router.path) > 0
+        if hasVIPs || !router.translation.virtual.isEmpty {
+            for port in topology.ports(of: router.path) where !port.isMonitor && (hasVIPs || !port.path.isOutside) {
                 addresses.formUnion(port.addresses.map(\.address))
             }
         }

@@ -286,7 +286,7 @@ package final class Agent: Sendable {
             // Only a host with ports has packets to translate.
             findTranslatingRouters(&control, difference)
             let adopted = publish(&control, changed: tags)
-            if !difference.pools.isEmpty || !difference.routers.isEmpty { collector?.requestReview() }
+            if !difference.pools.isEmpty || !difference.routers.isEmpty || !difference.vips.isEmpty { collector?.requestReview() }
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
                 addresses = control.fabric.addressesToAnnounce(since: old, difference)
@@ -364,7 +364,7 @@ package final class Agent: Sendable {
     private func findTranslatingRouters(_ control: inout Control, _ difference: TopologyDifference) {
         let topology = control.topology
         for path in difference.routers.union(difference.ports.map(\.device)) {
-            guard let router = topology.routers[path], !router.translation.isEmpty else {
+            guard let router = topology.routers[path], topology.translates(router) else {
                 control.translatingRouters[path] = nil
                 continue
             }

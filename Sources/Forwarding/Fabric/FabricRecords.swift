@@ -42,6 +42,7 @@ package struct PortRecord: Sendable {
     package var isDaemon = false
     /// Whether it leads from a router to a host's own stack.
     package var isOutside = false
+    package var isHostAttachment = false
     var hasMetadata = false
     /// For an uplink, the port of its daemon; for a daemon's port, the uplink; -1: neither.
     package var companion: Int32 = -1
@@ -70,6 +71,8 @@ package struct PortRecord: Sendable {
     /// Chains that filter packets which enter the device by this port, and those which leave by it; -1: none.
     package var inbound: Int32
     package var outbound: Int32
+    /// See ``Filters/egress``.
+    package var egress: Int32 = -1
     /// Chains of its security groups, for packets that its machine sends and receives; -1: it is in no group.
     package var sentChain: Int32
     package var receivedChain: Int32

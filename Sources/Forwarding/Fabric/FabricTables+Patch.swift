@@ -18,7 +18,8 @@ extension FabricTables {
         else { return nil }
         self = old
         policy.update(topology, chains: difference.chains, groups: difference.addressGroups)
-        policy.updatePools(topology, difference.pools)
+        policy.updatePools(topology, difference.pools, on: localHost)
+        policy.updateVIPs(difference.affectedVIPs(in: topology), from: previous.topology, to: topology)
         policy.updateSecurity(topology, difference.securityGroups)
         policy.updateMembers(difference.ports, topology)
         let linkedBridges = LinkedBridges(previous.topology, topology)

@@ -92,7 +92,8 @@ package struct FabricTables: Sendable {
         self.localHost = localHost
         addHosts(topology)
         policy.update(topology, chains: Set(topology.chains.keys), groups: Set(topology.addressGroups.keys))
-        policy.updatePools(topology, Set(topology.pools.keys))
+        policy.updatePools(topology, Set(topology.pools.keys), on: localHost)
+        policy.updateVIPs(Set(topology.vips.keys), from: Topology(), to: topology)
         policy.updateSecurity(topology, Set(topology.securityGroups.keys))
         for path in topology.bridges.keys.sorted() { placeBridge(path) }
         for path in topology.routers.keys.sorted() { placeRouter(path) }
@@ -259,6 +260,8 @@ package struct FabricTables: Sendable {
         let tenant = port.path.device.tenant
         record.inbound = policy.chain(port.filters.inbound, of: tenant)
         record.outbound = policy.chain(port.filters.outbound, of: tenant)
+        record.egress = policy.chain(port.filters.egress, of: tenant)
+        record.isHostAttachment = port.owner == Port.attachmentOwner
         if port.security.isEmpty {
             (record.sentChain, record.receivedChain) = (-1, -1)
         } else {

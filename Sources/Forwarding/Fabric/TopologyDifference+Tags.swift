@@ -20,6 +20,7 @@ extension TopologyDifference {
                 Self.tags(of: .addressGroup(path), from: old.addressGroups[path], to: new.addressGroups[path]))
         }
         tags.formUnion(securityTags)
+        tags.formUnion(vipTags(from: old, to: new))
         tags.formUnion(serviceTags(from: old, to: new))
         if !mirrors.isEmpty { tags.formUnion(mirrorTags(from: old, to: new)) }
         if !zones.isEmpty {

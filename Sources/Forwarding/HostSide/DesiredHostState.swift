@@ -56,6 +56,10 @@ package struct DesiredHostState: Sendable, Equatable {
     var egresses: [Egress] = []
     var nics: [SharedNIC] = []
     var publishedTargets: [PublishedTarget] = []
+    /// The published VIP objects of all hosts. Comparing this table is cheap, unlike filtering it.
+    var vips = NamedTable<VIP>()
+    var vipEntries: [IPAddress] = []
+    let host: String
     /// Containers whose published ports none of their networks leads to.
     var unreachable: [PortPath] = []
     /// See `Transit`.
@@ -78,6 +82,7 @@ package struct DesiredHostState: Sendable, Equatable {
 
     /// - Parameter hasEntryAddresses: whether the cluster has ``TunnelKeys/trackingFormat``.
     package init(_ topology: Topology, host: String, hasEntryAddresses: Bool = true) {
+        self.host = host
         let ports = topology.ports(on: host, where: \.concernsHost)
         for port in ports {
             if HostLeg(port) != nil {
@@ -108,6 +113,8 @@ package struct DesiredHostState: Sendable, Equatable {
         tunnelAddresses = Set(topology.hosts.values.flatMap(\.tunnelAddresses.values))
         transit = Transit.hosts(topology.hosts.keys)[host] ?? []
         outsideMTU = topology.outsideMTU
+        vips = topology.vips.published
+        if !vips.isEmpty { vipEntries = Transit.vipEntries(of: host, among: topology.hosts.keys) }
     }
 
     private mutating func add(_ router: Router, _ topology: Topology, _ host: String) {

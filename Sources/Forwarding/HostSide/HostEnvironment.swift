@@ -10,6 +10,8 @@ package struct HostEnvironment: Sendable, Equatable {
     package var state: HostState
     /// The host's own servers at ports that are to be published.
     package var listeners: Set<Listener> = []
+    /// The node's own ports.
+    package var nodePorts: [Listener] = []
     /// See `TrackingShares`.
     package var crowdedZones: Set<UInt16> = []
     package var leases: [PortPath: [IPAddress]] = [:]

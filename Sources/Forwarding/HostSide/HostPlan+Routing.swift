@@ -9,7 +9,7 @@ import Wire
 extension HostPlan {
     /// The marks that stand for source-routed addresses of the host.
     var sourceMarks: [(address: IPAddress, mark: UInt32)] {
-        network.forwards.isEmpty
+        network.forwards.isEmpty && network.vips.isEmpty
             ? [] : zip(state.sourceRoutedAddresses, (HostMark.sourceRouted + 1)...).map { ($0, $1) }
     }
 

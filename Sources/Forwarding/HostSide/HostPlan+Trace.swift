@@ -8,14 +8,12 @@ extension HostPlan {
     /// The host's part in a new connection from another computer.
     package func follow(inbound request: ConnectionTuple) -> InboundStep {
         let (destination, port) = (request.destination, request.destinationPort)
-        guard state.addresses.values.joined().contains(where: { $0.address == destination }) else {
-            return .otherAddress
-        }
+        let isOwn = state.addresses.values.joined().contains { $0.address == destination }
+        let forward = network.forward(to: destination, isOwn: isOwn, ipProtocol: request.ipProtocol, port: port)
+        guard isOwn || forward != nil else { return .otherAddress }
         let service = IPProtocol.name(of: request.ipProtocol) + (port == 0 ? "" : " port \(port)")
         guard !EgressPolicy.hostOnly.contains(where: { $0.contains(destination) }),
-            let forward = network.forwards.first(where: {
-                $0.takes(destination, ipProtocol: request.ipProtocol, port: port)
-            }),
+            let forward,
             let pair = network.pairs.first(where: { $0.name == forward.link })
         else {
             let cause = issues.first { $0.cause.hasPrefix("\(service) of") }?.cause
@@ -30,6 +28,7 @@ extension HostPlan {
         }
         (sent.destination, sent.destinationPort) = (forward.target, forward.targetPort(of: port))
         text += ": DNAT to \(sent.destination) port \(sent.destinationPort)"
+        if Transit.isEntry(forward.target) { return .published(interface: pair.bound, sent, text: text) }
         let inside = desired.egresses.first { $0.bound == pair.bound }?.inside
         if inside?.contains(where: { $0.contains(request.source) }) != false
             || localTargets[forward.mark]?.contains(forward.target) != true
@@ -51,8 +50,8 @@ extension HostPlan {
         if own.contains(key.ipSource) { return ("the source \(key.ipSource) is an address of the host", true) }
         let verdict = policy.verdict(from: router, to: destination, ipProtocol: key.ipProtocol, port: port)
         if case .refused(let reason) = verdict { return ("refused by the host: \(reason)", true) }
-        if own.contains(destination) {
-            let forward = network.forwards.first { $0.takes(destination, ipProtocol: key.ipProtocol, port: port) }
+        let forward = network.forward(to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
+        if own.contains(destination) || forward != nil {
             return (
                 forward.map { "published: on to \($0.target) port \($0.targetPort(of: port))" }
                     ?? "to the host itself, by reach", false

@@ -47,6 +47,7 @@ package struct HostPlan: Sendable {
         for nic in desired.nics { add(nic) }
         var taken: [(ports: PublishedPort, owner: String)] = []
         for published in desired.publishedTargets { add(published, &taken) }
+        if !desired.vips.isEmpty { addVIPs() }
         issues += desired.unreachable.map {
             Issue(
                 subject: "\($0)", cause: "no network of \($0) can publish its ports",

@@ -226,7 +226,7 @@ extension Simulator {
         let through = traversedCount
         // Other hosts deliver a flood without looking at it. If some of their ports must not get this frame, each of
         // the others gets a copy of its own.
-        let isSplit = bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
+        let isSplit = egressChain >= 0 || bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
         let split = isSplit ? fabric.tables.portsOfBridge[Int(device)] : []
         for offset in 0..<(isSplit ? split.count : Int(bridge.floodPortCount)) {
             let out = isSplit ? split[offset] : fabric.floodPorts[Int(bridge.floodPortStart) + offset]

@@ -21,7 +21,7 @@ import Wire
 /// | leaving a device | why there |
 /// |---|---|
 /// | A. admission: disabled, standby and service ports | it applies to the bridge's own packets, too, which skip B, C and E |
-/// | B. the port's outbound chain | |
+/// | B. the sender's egress chain, unless this is a link; then the port's outbound chain | all translations are done |
 /// | C. security groups | |
 /// | D. mirrors | they copy only what filters let through |
 /// | E. services in line | they are next to the machine in both directions |
@@ -89,6 +89,7 @@ extension Simulator {
             guard passes(port.sentChain, place, at: index, packet) else { return }
         }
         guard passes(port.inbound, place, at: index, packet) else { return }
+        if port.egress >= 0, isRequest(place) { egressChain = port.egress }
         // 9. Device
         if port.isRouter {
             routerInput(index, port, packet)
@@ -109,7 +110,8 @@ extension Simulator {
         if port.isServicePort, !isForService(index, port) {
             return drop(.serviceUnknown, at: index)
         }
-        // B. Outbound chain
+        // B. Chains
+        if egressChain >= 0 || port.egress >= 0, !passesEgress(index, from: from, packet) { return }
         if port.outbound >= 0, !isFromBridge {
             let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
             let place = FilterContext(inPort: from, outPort: index, device: device)
@@ -159,6 +161,28 @@ extension Simulator {
             emit(.local(PortIndex(index)))
         case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
         }
+    }
+
+    /// Whether an egress chain applies: the packet is IP, and neither a reply nor an error about a known connection.
+    @inline(never)
+    private mutating func isRequest(_ place: FilterContext) -> Bool {
+        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return false }
+        switch connectionClass(place) {
+        case .new, .invalid: return true
+        case .established: return key.ipFragment != FragmentKind.later
+        case .establishedReturn, .related, .relatedReturn: return false
+        }
+    }
+
+    @inline(never)
+    private mutating func passesEgress(_ index: Int32, from: Int32, _ packet: borrowing SimulatedPacket) -> Bool {
+        let port = portRecords[Int(index)]
+        if port.attachment == .peer || isFromBridge { return true }
+        let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
+        let place = FilterContext(inPort: from, outPort: index, device: device)
+        // The receiver's own egress chain has to recognize its replies.
+        if port.egress >= 0 { _ = isRequest(place) }
+        return passes(egressChain, place, at: ingressPort, packet)
     }
 
     /// Notes that the verdict depends on all security groups of a port.

@@ -102,6 +102,8 @@ package struct Simulator: ~Copyable {
     var senderSide = PortSide.unknown
     /// The port whose guard left the packet's addresses unchecked because of its VLAN tag; -1: none.
     var uncheckedPort: Int32 = -1
+    /// The sender's egress chain, if the packet is a request.
+    var egressChain: Int32 = -1
     /// Connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
     var unvouched: UInt64 = 0
     /// Those of them that are stored after all if the packet reaches a port with their destination.
@@ -263,6 +265,7 @@ package struct Simulator: ~Copyable {
         lastRouterPort = -1
         ingressPort = -1
         uncheckedPort = -1
+        egressChain = -1
         unvouched = 0
         isFlooding = false
     }

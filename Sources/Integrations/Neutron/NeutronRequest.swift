@@ -53,6 +53,7 @@ package struct NeutronRequest: Sendable {
     }
 
     package func answer(_ edit: inout TopologyEdit) throws -> Answer {
+        defer { if format >= Ownership.format { edit.claim(for: NeutronResource.owner) } }
         if path.first == "mirror" { return (200, try mirror(&edit)) }
         guard path.count > 1, path[0] == "v2.0" else { throw unknown }
         if path[1] == "extensions", method == "GET" { return (200, try extensions()) }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Client
 import Fields
+import Kubernetes
 import Machines
 import Topology
 import Wire
@@ -88,7 +89,7 @@ struct CNIPlugin {
     private func options() throws -> ContainerOptions {
         let common = [
             "cniVersion", "cniVersions", "name", "type", "capabilities", "runtimeConfig", "prevResult", "args", "dns",
-            "defaultRoute",
+            "defaultRoute", "kubernetes",
         ]
         // Runtimes add keys with a domain, and some add empty ones.
         let own = configuration.members.filter {
@@ -103,6 +104,12 @@ struct CNIPlugin {
             .filter { $0.count == 2 }
         let arguments = Value(.object(pairs.map { .init(String($0[0]), .text($0[1])) }))
         let (runtime, conventions) = (configuration[at: "runtimeConfig"], configuration[at: "args", "cni"])
+        for item in runtime[at: "portMappings"].items {
+            try options.publish(
+                item[at: "protocol"].word ?? "tcp", address: item[at: "hostIP"], port: item[at: "hostPort"].number,
+                target: item[at: "containerPort"].number)
+        }
+        if configuration[at: "kubernetes"] == true { return try podRequest(options, arguments) }
         options.set("name", .text(try variable("CNI_CONTAINERID").prefix(12)))
         // podman lists aliases by network, the conventions of CNI don't.
         let aliases = runtime[at: "aliases"]
@@ -124,12 +131,20 @@ struct CNIPlugin {
                 direction, rate: runtime[at: "bandwidth", direction + "Rate"],
                 burst: runtime[at: "bandwidth", direction + "Burst"])
         }
-        for item in runtime[at: "portMappings"].items {
-            try options.publish(
-                item[at: "protocol"].word ?? "tcp", address: item[at: "hostIP"], port: item[at: "hostPort"].number,
-                target: item[at: "containerPort"].number)
-        }
         return try options.request()
+    }
+
+    /// The controller has made the pod's port, with its addresses and policies. Nothing that a pod says chooses any of that.
+    private func podRequest(_ options: ContainerOptions, _ arguments: Value) throws -> InterfaceRequest {
+        guard let namespace = arguments[at: "K8S_POD_NAMESPACE"].word, let name = arguments[at: "K8S_POD_NAME"].word,
+            let uid = arguments[at: "K8S_POD_UID"].word
+        else { throw Failure(code: .environment, description: "CNI_ARGS lacks K8S_POD_NAMESPACE, K8S_POD_NAME or K8S_POD_UID") }
+        var options = options
+        options.identify(container: uid, aliases: [])
+        options.set("port", .string(ObjectNames.port(ofPod: ResourceName(namespace, name))))
+        var request = try options.request()
+        request.uuid = ObjectNames.uuid(ofPod: uid)
+        return request
     }
 
     private func add() async throws -> Value {

@@ -169,7 +169,9 @@ package struct Editor {
     func checkAccess(to key: ObjectKey) throws {
         guard isVisible(key) else { throw ForeignObject(tenant: key.tenant) }
         let manager = key.tenant == NeutronResource.tenant ? NeutronResource.owner : topology[key]?.content.manager
-        if let manager, manager == NeutronResource.owner || manager == Topology.cluster {
+        // Containers' and guests' ports have settings that are the user's.
+        let isDerived = key.kind != Port.kind || topology[key]?.content.ownership.origin != nil
+        if let manager, isDerived || manager == NeutronResource.owner || manager == Topology.cluster {
             throw MachineError(.invalid, key, "is managed by \(manager)", "change the object that it was made for")
         }
     }

@@ -34,6 +34,9 @@ package struct AddressPool {
         taken.formUnion(reserved)
     }
 
+    /// For planners that assign several addresses before they store any.
+    package mutating func take(_ addresses: [InterfaceAddress]) { taken.formUnion(addresses.map(\.address)) }
+
     /// The wanted addresses, and for each other address family of the bridge a kept or a free one.
     package func addresses(for name: String, wanted: [IPAddress] = [], kept: [InterfaceAddress] = []) throws
         -> [InterfaceAddress]

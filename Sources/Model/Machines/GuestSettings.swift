@@ -108,7 +108,7 @@ extension Topology {
                 .notFound, name, "there is no such bridge",
                 known.isEmpty ? "selvage apply creates bridges" : suggestion(name, Array(known.prefix(50))))
         }
-        if bridge.manager != nil {
+        if bridge.manager == NeutronResource.owner {
             throw MachineError(.invalid, name, "belongs to Neutron's API", "create a port there, and name that port")
         }
         return bridge

@@ -6,6 +6,7 @@ import Wire
 /// A request to connect an interface of a host: to an existing ``port``, or to a new one on ``bridge``.
 package struct InterfaceRequest: Record {
     package var port: String?
+    package var uuid: String?
     package var migrates = false
     package var bridge: String?
     package var name: String?
@@ -26,6 +27,7 @@ package struct InterfaceRequest: Record {
     package static let fields: [Field] = [
         Field("port", \.port, .optional(.string), "An existing port: `tenant/bridge/port`, or its `uuid`")
             .excludes("addresses", "mac", "security", "qos"),
+        Field("uuid", \.uuid, .optional(.uuid), "The `uuid` that this port must have").needs("port"),
         Field("migrates", \.migrates, .flag, "If that port is in use on another host, it moves with the first frame")
             .needs("port"),
         Field("bridge", \.bridge, .optional(.string), "The bridge for a new port, as `tenant/bridge`").excludes("port"),

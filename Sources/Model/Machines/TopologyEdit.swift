@@ -22,6 +22,11 @@ package struct TopologyEdit: Sendable {
         touched.insert(object.key)
     }
 
+    /// Gives an owner to all objects that were written, except ports, which follow their devices.
+    package mutating func claim(for owner: String) {
+        for key in touched where key.kind != Port.kind { topology[key]?.content.ownership.owner = owner }
+    }
+
     package mutating func delete(_ key: ObjectKey) {
         topology[key] = nil
         touched.insert(key)

@@ -45,7 +45,7 @@ package struct ManifestReader {
         let own = reader.tenants.filter { author == nil || $0 == author }
         let problems = reader.surroundings.check(&reader.topology) {
             $0.unknownNames(besides: known) + (assumesCluster ? [] : $0.tunnelProblems(since: known))
-                + $0.problems(besideOwnedPortsOf: known, tenants: own, deletes: deletes)
+                + $0.problems(besideOwnedObjectsOf: known, tenants: own, deletes: deletes)
         }
         problems.forEach(reader.yaml.mistake)
         try reader.yaml.check(file, text)
@@ -193,7 +193,7 @@ package struct ManifestReader {
             for section in ObjectKind.sections(.ofDevice).map(\.section) + ["links"] {
                 guard let empty = value[section], empty.isNull else { continue }
                 let lost = endangered.parts(of: device).count {
-                    topology[$0] == nil && endangered[$0]?.content.manager == nil
+                    topology[$0] == nil && endangered.manager(of: $0) == nil
                         && endangered.cascade(of: $0).isEmpty == (section != "links")
                 }
                 refuseEmpty(

@@ -63,7 +63,7 @@ package struct ManifestWriter {
         // A link also stands for a port of another device, which may be written earlier.
         for device in keys where Link.isWritten(at: device) {
             for port in topology.parts(of: device)
-            where !linked.contains(port) && topology[port]?.content.manager == nil {
+            where !linked.contains(port) && isWritten(port) {
                 guard let (link, peer) = Link.write(port, in: topology) else { continue }
                 links[device, default: []].append(link)
                 linked.formUnion([port, peer])
@@ -112,11 +112,14 @@ package struct ManifestWriter {
         }
     }
 
+    private func isWritten(_ key: ObjectKey) -> Bool {
+        guard let manager = topology.manager(of: key) else { return true }
+        // A cluster that Helm configures has no form in manifests.
+        return includesManaged && ![Topology.cluster, NeutronResource.owner].contains(manager) && key.kind != KubernetesCluster.kind
+    }
+
     private func value(_ key: ObjectKey) -> Value? {
-        guard let object = topology[key]?.content, key.kind.since <= format,
-            object.manager == nil
-                || includesManaged && ![Topology.cluster, NeutronResource.owner].contains(object.manager)
-        else { return nil }
+        guard let object = topology[key]?.content, key.kind.since <= format, isWritten(key) else { return nil }
         var value = TopologyObject(object.exported(from: topology)).value(style)
         // Another cluster would encrypt it, like its zone `default`.
         if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {

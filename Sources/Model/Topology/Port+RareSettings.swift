@@ -11,6 +11,7 @@ final class RareSettings: Sendable, Equatable {
         var vxlan: VXLANEnd?
         var uplink: Uplink?
         var owner: String?
+        var origin: String?
         var dhcpRelay: [IPAddress] = []
         var granted: [Prefix] = []
         var uuid: String?
@@ -72,6 +73,11 @@ extension Port {
     package var owner: String? {
         get { rare?.fields.owner }
         set { change { $0.owner = newValue } }
+    }
+
+    package var ownership: Ownership {
+        get { Ownership(owner: owner, origin: rare?.fields.origin) }
+        set { change { ($0.owner, $0.origin) = (newValue.owner, newValue.origin) } }
     }
 
     /// Of a host's attachment: networks that the host reaches through the bridge's gateway.

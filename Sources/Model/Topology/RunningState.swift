@@ -86,8 +86,6 @@ extension TopologyObject {
     package mutating func keepRecords(of current: TopologyObject?, isMoving: Bool = false) {
         if var port = self.as(Port.self), let old = current?.as(Port.self) {
             if port.appliedBinding != old.appliedBinding { port.appliedBinding = old.appliedBinding }
-            // Clients of version 0.2.0 drop the owner when they bind a port.
-            if port.owner == nil, old.owner != nil { port.owner = old.owner }
             if port.originalName == nil, old.originalName != nil { port.originalName = old.originalName }
             if port.guest == nil, old.guest != nil { port.guest = old.guest }
             // A client that changes something else sends the learned MAC back.
@@ -100,10 +98,13 @@ extension TopologyObject {
             pool.appliedStates = old.appliedStates
             content = pool
         }
-        if var port = self.as(Port.self), port.owner == "none" {
-            port.owner = nil
-            content = port
+        // Older clients drop the fields that they don't know.
+        if let old = current?.content.ownership, old.owner != nil, content.ownership.origin == nil,
+            [nil, old.owner].contains(content.ownership.owner)
+        {
+            content.ownership = old
         }
+        if content.ownership.owner == "none" { content.ownership = Ownership() }
     }
 
     /// The object without its bookkeeping fields. Objects with equal results forward alike.

@@ -14,7 +14,8 @@ public struct Topology: Sendable, Equatable {
     package var portGroups = NamedTable<PortGroup>()
     package var addressGroups = NamedTable<AddressGroup>()
     package var securityGroups = NamedTable<SecurityGroup>()
-    package var pools = NamedTable<Pool>()
+    package var pools = PoolTable()
+    package var vips = VIPTable()
     package var mirrors = NamedTable<Mirror>()
     package var settings: [String: TenantSettings] = [:]
     /// Objects of kinds that have no property of their own.

@@ -64,5 +64,9 @@ package enum TunnelKeys {
         for router in topology.outsideRouters where router.outsideKey == 0 {
             topology.routers[router.path]?.outsideKey = key("outside \(router.path)")
         }
+        for var vip in topology.vips.published.values.filter({ $0.entryPort == 0 }).sorted(by: { $0.path < $1.path }) {
+            vip.entryPort = topology.vips.freeEntryPort(for: vip.path) ?? 0
+            topology.vips[vip.path] = vip
+        }
     }
 }

@@ -44,27 +44,33 @@ extension Topology {
         return problems(ports: Set(ports.keys), others: Set(others), newMirrors: Set(mirrors.keys), hosts: true)
     }
 
-    /// The problems of a manifest's topology, together with the ports that have owners in a cluster: these stay.
+    /// The problems of a manifest's topology, together with the objects that have owners in a cluster: these stay.
     ///
-    /// - Parameter deletes: whether the tenants lose their other objects, which such ports may need.
-    package func problems(besideOwnedPortsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
+    /// - Parameter deletes: whether the tenants lose their other objects, which those may need.
+    package func problems(besideOwnedObjectsOf cluster: Topology, tenants: Set<String>, deletes: Bool) -> [Problem] {
         let oversize = routers.values.compactMap(\.oversizeProblem)
         if !oversize.isEmpty { return oversize }
         var (whole, owners): (Topology, [String: String]) = (self, [:])
+        let objects = ObjectKind.all.filter { $0.naming == .ofTenant }.flatMap { cluster.keys(of: $0) }.filter {
+            tenants.contains($0.path.tenant) && cluster[$0]?.content.ownership.owner != nil
+        }
         let devices = cluster.ports.ownedCounts.keys.filter { tenants.contains($0.tenant) }
-        for var port in devices.flatMap({ cluster.ports.ports(of: $0) }) {
-            guard let owner = port.owner else { continue }
-            if ports[port.path] != nil {
+        let ownedPorts = devices.flatMap { cluster.ports.ports(of: $0) }.filter { $0.owner != nil }.map(\.key)
+        for key in objects + objects.flatMap(cluster.cascade) + ownedPorts {
+            guard let owner = cluster.manager(of: key) else { continue }
+            if self[key] != nil {
                 return [
-                    Problem(port.path, "belongs to \(owner)", remedy: "choose another name, or delete that port first")
+                    Problem(key.label, "belongs to \(owner)", remedy: "choose another name, or delete that \(key.kind.words) first")
                 ]
             }
+            (whole[key], owners[key.label]) = (cluster[key], owner)
             // Services of other tenants aren't in the manifest.
-            port.services.removeAll { !tenants.isSuperset(of: $0.ports.map(\.device.tenant)) }
-            (whole.ports[port.path], owners["\(port.path)"]) = (port, owner)
+            if key.kind == Port.kind {
+                whole.ports[key.portPath]?.services.removeAll { !tenants.isSuperset(of: $0.ports.map(\.device.tenant)) }
+            }
         }
         return whole.problems().compactMap { problem in
-            guard let owner = owners[String(problem.object.prefix { $0 != " " })] else { return problem }
+            guard let owner = owners[problem.object] ?? owners[String(problem.object.prefix { $0 != " " })] else { return problem }
             return deletes
                 ? Problem(
                     problem.object, "belongs to \(owner) and stays, but \(problem.reason)", remedy: problem.remedy)
@@ -84,6 +90,7 @@ extension Topology {
         let withHosts = !isOfPorts && !(change.hosts.isEmpty && change.zones.isEmpty)
         if !isOfPorts { findAffected(byObjectsOf: change, &touched, &others) }
         if withHosts { touched.formUnion(ports.vxlans) }
+        if !vips.isEmpty { others.formUnion(vips(affectedBy: change).map(\.key)) }
         for changed in change.portChanges {
             guard let port = changed.after else { continue }
             // Check every port of the segment: a conflict is reported at either of the two ports.
@@ -229,6 +236,9 @@ extension Topology {
             found.add(
                 port.path, "has an owner, but no machine",
                 remedy: "set owners only on bridges' ports that aren't linked")
+        }
+        if port.filters.egress != nil, port.kind == .router || port.peer != nil {
+            found.add(port.path, "has an egress chain, but no workload", remedy: "use inbound or outbound on links and routers")
         }
         if port.guest != nil, port.owner == nil {
             found.add(

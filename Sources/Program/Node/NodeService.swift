@@ -45,6 +45,8 @@ extension Trigger {
     static let localTopologyChanged = Trigger("local topology")
     /// The members that pools have on this host changed.
     static let membersChanged = Trigger("pool members")
+    /// The agent has applied other published VIP objects.
+    static let publishedVIPsChanged = Trigger("published VIPs")
     /// Nodes or secrets of the cluster changed, or a node restarted.
     static let clusterChanged = Trigger("cluster")
     /// The cluster's flow state keys changed.

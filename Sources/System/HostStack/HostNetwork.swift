@@ -38,6 +38,8 @@ package struct HostNetwork: Sendable, Equatable {
     package var isGuarded = false
     /// The translations that ``rules`` have. Tracked connections that contradict them end.
     package var forwards: [PortForward] = []
+    /// The same for VIP objects, which may be tens of thousands.
+    package var vips: [VIPFrontend: VIPTarget] = [:]
     /// The families that the host has to forward.
     package var forwarding: Set<AddressFamily> = []
     /// NICs that receive frames for any MAC.

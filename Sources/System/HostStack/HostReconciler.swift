@@ -34,7 +34,7 @@ package struct HostReconciler: Sendable {
     /// Unchanged pairs whose routes and sysctls are verified in one round. They take turns.
     private static let pairsPerRound = 8
     /// The translations that the host's tracked connections agree with; `nil`: unknown.
-    private var tracked: [PortForward]?
+    private var tracked: HostNetwork?
     private var routeChanges: DefaultRouteMonitor?
     private var defaults: [RouteNetlink.Egress]?
     private var features: NFTFeatures?
@@ -129,17 +129,17 @@ package struct HostReconciler: Sendable {
     /// A new egress link may have the number of another tenant's earlier one.
     private mutating func forgetConnections(ofNew pairs: [HostNetwork.Pair], _ state: HostState) {
         let egresses = pairs.compactMap { EgressID(interface: $0.name) }
-        guard let forwards = installed?.forwards, forwards != tracked || !egresses.isEmpty,
+        guard let installed, installed.forwards != tracked?.forwards || installed.vips != tracked?.vips || !egresses.isEmpty,
             installed != HostNetwork() || tracked != nil
         else {
             return
         }
         let own = Set(state.addresses.values.joined().map(\.address))
-        tracked = forwards
+        tracked = installed
         DroppedErrors.attempt("senders to a published port may not reach its new machine") {
             try TrackedConnection.forget { connection in
                 egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark & HostMark.mask }
-                    || connection.contradicts(forwards, hostAddresses: own)
+                    || connection.contradicts(installed, hostAddresses: own)
             }
         }
     }

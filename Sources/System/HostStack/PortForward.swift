@@ -42,16 +42,50 @@ package struct PortForward: Sendable, Equatable {
     }
 }
 
+/// An address and port that a host accepts for a VIP.
+package struct VIPFrontend: Sendable, Hashable {
+    /// Unspecified: all of the host's own in that family.
+    package var address: IPAddress
+    package var ipProtocol: UInt8
+    package var port: UInt16
+
+    package init(_ address: IPAddress, ipProtocol: UInt8, port: UInt16) { (self.address, self.ipProtocol, self.port) = (address, ipProtocol, port) }
+}
+
+/// Where a host sends the connections of a ``VIPFrontend``.
+package struct VIPTarget: Sendable, Equatable {
+    package var entry: IPAddress
+    package var port: UInt16
+    package var link: EgressID
+
+    package init(_ entry: IPAddress, port: UInt16, link: EgressID) { (self.entry, self.port, self.link) = (entry, port, link) }
+}
+
+extension HostNetwork {
+    /// The translation of a new connection, in the order of the rules.
+    ///
+    /// - Parameter isOwn: whether the host has the address.
+    package func forward(to address: IPAddress, isOwn: Bool, ipProtocol: UInt8, port: UInt16) -> PortForward? {
+        func vip(at frontend: IPAddress) -> PortForward? {
+            guard let target = vips[VIPFrontend(frontend, ipProtocol: ipProtocol, port: port)] else { return nil }
+            var forward = PortForward(ipProtocol: ipProtocol, address: address, ports: port...port, target: target.entry, targetPort: target.port, mark: target.link.mark)
+            forward.link = target.link.interface
+            return forward
+        }
+        if let exact = vip(at: address) { return exact }
+        guard isOwn else { return nil }
+        return forwards.first { $0.takes(address, ipProtocol: ipProtocol, port: port) } ?? vip(at: Prefix.all(address.family).address)
+    }
+}
+
 extension TrackedConnection {
     /// Whether a new connection with the same headers would go elsewhere. A steady sender would keep the old entry for ever.
-    package func contradicts(_ forwards: [PortForward], hostAddresses: Set<IPAddress>) -> Bool {
+    package func contradicts(_ network: HostNetwork, hostAddresses: Set<IPAddress>) -> Bool {
         let isOurs = HostMark.isPublished(mark)
         // A TCP connection with the host itself ends by itself.
-        guard
-            isOurs || original.ipProtocol != IPProtocol.tcp && original.destination.map(hostAddresses.contains) == true
-        else { return false }
-        let forward = forwards.first {
-            $0.takes(original.destination, ipProtocol: original.ipProtocol, port: original.destinationPort)
+        guard isOurs || original.ipProtocol != IPProtocol.tcp else { return false }
+        let forward = original.destination.flatMap {
+            network.forward(to: $0, isOwn: isOurs || hostAddresses.contains($0), ipProtocol: original.ipProtocol, port: original.destinationPort)
         }
         guard let forward else { return isOurs }
         // Connections from before an upgrade go straight to the target, too.

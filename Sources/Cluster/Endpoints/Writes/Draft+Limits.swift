@@ -6,7 +6,7 @@ import Topology
 extension Draft {
     /// Refuses a change that takes a tenant beyond a limit, or further beyond it. The log checks the limits that the change
     /// keeps once more, so that concurrent changes can't exceed them together.
-    mutating func bound(byLimitsOf tenant: String) throws(APIError) {
+    package mutating func bound(byLimitsOf tenant: String) throws(APIError) {
         let written = changed.filter { $0.value != nil }.keys
         if let most = topology.limit(.objectsPerChange, of: tenant), written.count > most {
             throw .overLimit(.objectsPerChange, of: tenant, written.count, most, "split the change")
@@ -43,7 +43,7 @@ extension Draft {
     }
 
     /// Covers all fields, also the lists that `entries` doesn't count.
-    func checkStorageQuota(of tenant: String) throws(APIError) {
+    package func checkStorageQuota(of tenant: String) throws(APIError) {
         guard let quota = topology.storageQuota(of: tenant) else { return }
         let growth = changed.reduce(0) { $0 + ($1.value?.quotaBytes ?? 0) - (topology[$1.key]?.quotaBytes ?? 0) }
         guard growth > 0, case let usage = state.tenants[tenant].quotaBytes + growth, usage > quota else { return }
@@ -60,6 +60,7 @@ extension Draft {
         case Bridge.kind: [.bridges, .entries]
         case Router.kind: [.routers, .entries, .healthChecks, .floatingAddresses]
         case Pool.kind: [.pools, .entries, .healthChecks]
+        case VIP.kind: [.entries, .healthChecks]
         case Chain.kind: [.chains, .entries]
         case PortGroup.kind, AddressGroup.kind, SecurityGroup.kind: [.groups, .entries]
         default: []

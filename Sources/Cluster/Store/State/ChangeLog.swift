@@ -58,12 +58,19 @@ extension ChangeRecord {
                 out.data(own.bytes)
             }
         }
-        let caller = transaction.caller ?? "unknown"
+        var caller = transaction.caller ?? "unknown"
+        // Pods start and stop through the socket, and nodes collect their bindings.
+        if changes.allSatisfy(\.isPodBinding), let tenant = changes.first?.key.tenant,
+            case let author = ChangeAuthor(stored: caller), author.principal.isNode || author.principal == .localOperator
+        {
+            caller = ChangeAuthor(.kubernetes(tenant: tenant), origin: author.origin).description
+        }
+        let principal = ChangeAuthor(stored: caller).principal
         let isOfMachines =
             changes.allSatisfy { $0.isOfMachine && ($0.before ?? $0.after)?.content.manager != nil } && !isByTenant()
         self.init(
             revision: revision, time: transaction.time, caller: caller,
-            isAutomatic: events.isEmpty && (isOfMachines || ChangeAuthor(stored: caller).principal.isNode),
+            isAutomatic: events.isEmpty && (isOfMachines || principal.isNode || principal.isKubernetes),
             events: events,
             // Without spare capacity, which the bound in bytes wouldn't count.
             objects: out.bytes.withUnsafeBytes { Array($0) })
@@ -88,8 +95,8 @@ extension ChangeRecord {
     }
 }
 
-/// The history that the cluster keeps. Each caller has a lane, and automatic changes share another, so nobody pushes out
-/// the records of another. No decision of the log reads it, so it isn't part of the digest.
+/// The history that the cluster keeps. Each caller and each Kubernetes cluster has a lane, and other automatic changes share one,
+/// so nobody pushes out the records of another. No decision of the log reads it, so it isn't part of the digest.
 package struct ChangeLog: Sendable {
     private struct Lane {
         var revisions: [UInt64] = []
@@ -114,7 +121,8 @@ package struct ChangeLog: Sendable {
     /// Returns the name of its lane.
     @discardableResult
     mutating func insert(_ record: ChangeRecord) -> String {
-        let name = record.isAutomatic ? "automatic" : record.author.principal.description
+        let principal = record.author.principal
+        let name = record.isAutomatic && !principal.isKubernetes ? "automatic" : principal.description
         let place = lanes[name]?.revisions.lastIndex { $0 < record.revision } ?? -1
         lanes[name, default: Lane()].revisions.insert(record.revision, at: place + 1)
         lanes[name]?.bytes += record.objects.count + Self.bytesOfRecord
@@ -152,4 +160,8 @@ package struct ChangeLog: Sendable {
         if lanes[name]?.revisions.isEmpty == true { lanes[name] = nil }
         return revision
     }
+}
+
+extension ObjectChange {
+    fileprivate var isPodBinding: Bool { before?.as(Port.self)?.owner == KubernetesCluster.owner && after != nil && isOfMachine }
 }

@@ -170,12 +170,12 @@ extension ClusterState {
 
     /// Reserves an object's tunnel key.
     mutating func hold(_ object: TopologyObject?) {
-        if let key = object?.assignedKey { takenTunnelKeys.insert(key) }
+        if let key = object?.assignedKey, object?.kind != VIP.kind { takenTunnelKeys.insert(key) }
     }
 
     /// Frees an object's tunnel key.
     private mutating func release(_ object: TopologyObject?) {
-        if let key = object?.assignedKey { takenTunnelKeys.remove(key) }
+        if let key = object?.assignedKey, object?.kind != VIP.kind { takenTunnelKeys.remove(key) }
     }
 
     private mutating func attempt(_ transaction: Transaction, at index: LogIndex, _ change: inout Change) -> Outcome? {
@@ -287,7 +287,12 @@ extension ClusterState {
         let before = topology[key]
         var object = object
         if let rival = topology.rival(of: key) { return taken(key, rival.name) }
-        if object.assignedKey != nil {
+        if key.kind == VIP.kind {
+            object.assignedKey = before?.assignedKey ?? topology.vips.freeEntryPort(for: key.path).map { UInt32($0) }
+            if object.assignedKey == 0 {
+                return .failed(.refused, [Problem(key, "the cluster has \(VIP.maxPublished) published VIPs", remedy: "delete some")])
+            }
+        } else if object.assignedKey != nil {
             guard let assigned = before?.assignedKey ?? inheritedKey(of: object, &change) ?? takeTunnelKey() else {
                 return noTunnelKey(key)
             }

@@ -56,8 +56,8 @@ extension Fabric {
     }
 
     private func persistentPools(of router: DevicePath) -> [Tag] {
-        let names = Set(topology.routers[router]?.translation.virtual.map(\.pool) ?? [])
-        return names.map { DevicePath(tenant: router.tenant, name: $0) }
-            .filter { topology.pools[$0]?.persistence != nil }.map { .balance($0, router: router) }
+        guard let device = topology.routers[router] else { return [] }
+        return topology.pools.persistent.values(of: router.tenant).filter { topology.balances(device, $0.path) }
+            .map { .balance($0.path, router: router) }
     }
 }

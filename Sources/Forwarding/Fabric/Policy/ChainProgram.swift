@@ -60,8 +60,8 @@ package struct ChainEntry: Sendable {
 package struct ChainExtra: Sendable {
     /// The property that is compared.
     package enum Kind: UInt8, Sendable {
-        case inPort, outPort, inGroup, outGroup, ingressGroup, traversed, sourceMAC, destinationMAC, sourceGroup
-        case destinationGroup
+        case inPort, outPort, inGroup, outGroup, ingressGroup, samePort, sameHost, traversed
+        case sourceMAC, destinationMAC, sourceGroup, destinationGroup
 
         /// Whether it reads nothing of the packet.
         var isFree: Bool { rawValue <= Kind.traversed.rawValue }

@@ -307,6 +307,7 @@ extension ChainSource {
                 let path = DevicePath(tenant: tenant, name: match.value)
                 extra(kind, match.isInverted, Tag.portGroup(path).bits, [])
             }
+            if let sender = condition.sender { extra(sender == .samePort ? .samePort : .sameHost, false, 0, []) }
             if let match = condition.traversed {
                 // The name may be that of a bridge or a router, which share one set of names.
                 let path = DevicePath(tenant: tenant, name: match.value)

@@ -18,8 +18,10 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     private var translationPrograms: [TranslationProgram?] = []
     private var indexOfTranslation = TreeDictionary<DevicePath, Int32>()
     /// Pools of servers, by index.
-    private var pools: [PoolProgram?] = []
-    private var pathOfPool: [DevicePath] = []
+    private var pools = PagedArray<PoolProgram?>()
+    private var pathOfPool = PagedArray<DevicePath>()
+    private var deletedPools = 0
+    package private(set) var vips = VIPTables()
     private var indexOfPool = TreeDictionary<DevicePath, Int32>()
     /// Words in a bitmap of the largest chain.
     package var words = 0
@@ -92,16 +94,27 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     }
 
     /// Compiles pools that are new or changed. A pool that is added again gets its previous index.
-    mutating func updatePools(_ topology: Topology, _ changed: Set<DevicePath>) {
+    mutating func updatePools(_ topology: Topology, _ changed: Set<DevicePath>, on host: String) {
         for path in changed.sorted() {
-            let program = topology.pools[path].map(PoolProgram.init)
+            let program = topology.pools[path].map { PoolProgram($0, on: host) }
             if let index = indexOfPool[path] {
+                deletedPools += (program == nil ? 1 : 0) - (pools[Int(index)] == nil ? 1 : 0)
                 pools[Int(index)] = program
             } else if program != nil {
                 indexOfPool[path] = Int32(pools.count)
                 pools.append(program)
                 pathOfPool.append(path)
             }
+        }
+    }
+
+    /// Call this after ``updatePools(_:_:on:)``.
+    mutating func updateVIPs(_ changed: Set<DevicePath>, from old: Topology, to new: Topology) {
+        let poolIndices = indexOfPool
+        for router in vips.update(changed, from: old, to: new, poolIndex: { poolIndices[$0] ?? -1 }) {
+            guard let index = indexOfTranslation[router], let old = translationPrograms[Int(index)] else { continue }
+            let program = TranslationProgram(old, vips: vips.ofRouter[router] ?? RouterVIPs())
+            (translationPrograms[Int(index)], translations[Int(index)]) = (program, program.view)
         }
     }
 
@@ -117,7 +130,7 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     ///
     /// - Parameter ports: the router's ports.
     mutating func updateTranslation(of router: Router, _ ports: [TranslationProgram.RouterPort]) -> Int32 {
-        guard !router.translation.isEmpty else {
+        guard !router.translation.isEmpty || vips.ofRouter[router.path] != nil else {
             removeTranslation(of: router.path)
             return -1
         }
@@ -134,7 +147,7 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
         let old = translations[Int(index)]?.pointee
         let lists = (destination: old?.destinationChain ?? reserveChain(), source: old?.sourceChain ?? reserveChain())
         let program = TranslationProgram(
-            router, ports, chains: lists,
+            router, ports, vips: vips.ofRouter[router.path] ?? RouterVIPs(), chains: lists,
             group: { indexOfGroup[DevicePath(tenant: router.path.tenant, name: $0)] ?? -1 },
             pool: { name in
                 let index = indexOfPool[DevicePath(tenant: router.path.tenant, name: name)] ?? -1
@@ -173,6 +186,6 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     var waste: Int {
         programs.count - indexOfChain.count - 2 * indexOfTranslation.count
             - 2 * (security.ofGroup.count + security.ofSet.count) + groupPrograms.count - indexOfGroup.count
-            + pools.count { $0 == nil }
+            + deletedPools
     }
 }

@@ -72,10 +72,10 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
     let members: [PoolMember]
     private let arena: Arena
 
-    init(_ pool: Pool) {
+    init(_ pool: Pool, on host: String) {
         let arena = Arena()
         func view(_ family: AddressFamily, onlyLocal: Bool = false) -> PoolView {
-            let members = pool.members.filter { $0.address.family == family }.map(MemberRecord.init)
+            let members = pool.members.filter { $0.address.family == family }.map { MemberRecord($0, on: host) }
                 .sorted { $0.identity < $1.identity }
             let byAddress = members.indices.sorted { members[$0].address < members[$1].address }
             let accepting = members.indices.filter {
@@ -150,10 +150,10 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
 }
 
 extension MemberRecord {
-    fileprivate init(_ member: PoolMember) {
+    fileprivate init(_ member: PoolMember, on host: String) {
         self.init(
             address: member.address, port: member.port ?? 0, weight: member.weight, state: member.state,
-            identity: member.identity, isLocal: member.isLocal)
+            identity: member.identity, isLocal: member.isLocal(on: host))
     }
 }
 

@@ -14,6 +14,8 @@ package struct ServerPorts {
 
     private let items: UnsafePointer<(service: Service, ports: PortRange)>
     private let count: Int
+    /// The servers of VIP objects, which count as well.
+    package internal(set) var ofVIPs = EndpointIndex.empty.view
 
     /// Joins overlapping and adjacent ranges.
     init(sorted entries: [ServerEntry], in arena: Arena) {
@@ -32,6 +34,13 @@ package struct ServerPorts {
 
     /// Whether a port is in the set, and the widest range around it with the same result.
     package func find(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (isMember: Bool, range: PortRange) {
+        let own = findInRanges(address, port, ipProtocol)
+        if own.isMember || ofVIPs.isEmpty { return own }
+        let (vip, range) = ofVIPs.find(address, port, ipProtocol)
+        return (vip != nil, PortRange(max(own.range.first, range.first), min(own.range.last, range.last)))
+    }
+
+    private func findInRanges(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (isMember: Bool, range: PortRange) {
         let service = Service(address: address, ipProtocol: ipProtocol)
         let index = (0..<count).partitionPoint { (items[$0].service, items[$0].ports.last) < (service, port) }
         let next = index < count && items[index].service == service ? items[index].ports : nil

@@ -27,6 +27,18 @@ package struct TranslationView {
     package var targetPorts: ServerPorts
     /// Whether the router has entry addresses.
     package var publishes: Bool
+    package var router: Tag
+    /// See ``Translation/vipEntries``; 0: none.
+    package var vipEntryNumber: UInt16
+    /// The frontends of VIP objects. ``redirected`` and ``internalAddresses`` lack their servers.
+    package var vips = EndpointIndex.empty.view
+
+    fileprivate func adding(_ objects: RouterVIPs) -> Self {
+        var view = self
+        view.vips = objects.frontends.view
+        (view.serverPorts.ofVIPs, view.targetPorts.ofVIPs) = (objects.servers.view, objects.servers.view)
+        return view
+    }
 }
 
 /// Target of a rule or a virtual address.
@@ -75,9 +87,11 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     private let viewArena = Arena()
     private let servers: ServerTable
     private let poolUses: [String: PoolUse]
+    private let vips: RouterVIPs
 
-    /// The same translations, after some pools got other members.
-    init(_ program: TranslationProgram, members: [(pool: String, old: [PoolMember], new: [PoolMember])]) {
+    /// The same rules, after VIP objects changed, or some pools of the router's own list got other members.
+    init(_ program: TranslationProgram, vips: RouterVIPs? = nil, members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []) {
+        self.vips = vips ?? program.vips
         (destinationList, sourceList) = (program.destinationList, program.sourceList)
         (sets, arena, poolUses) = (program.sets, program.arena, program.poolUses)
         servers = program.servers.replacing(
@@ -86,13 +100,14 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var made = program.view.pointee
         (made.redirected, made.internalAddresses) = (servers.addresses.view, servers.internalAddresses.view)
         (made.serverPorts, made.targetPorts) = (servers.ports, servers.targetPorts)
-        view = viewArena.keep([made])
+        view = viewArena.keep([made.adding(self.vips)])
     }
 
     init(
-        _ router: Router, _ ports: [RouterPort], chains: (destination: Int32, source: Int32),
+        _ router: Router, _ ports: [RouterPort], vips: RouterVIPs, chains: (destination: Int32, source: Int32),
         group: (String) -> Int32, pool: (String) -> (index: Int32, members: [PoolMember])
     ) {
+        self.vips = vips
         let translation = router.translation
         var targets: [TargetRecord] = []
         var destinationLines: [ChainSource.Line] = []
@@ -172,14 +187,19 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             floatingCount: floating.count, returns: programs[0].view, redirected: servers.addresses.view,
             internalAddresses: servers.internalAddresses.view, answered: programs[1].view,
             serverPorts: servers.ports, targetPorts: servers.targetPorts,
-            publishes: publishes)
-        view = viewArena.keep([made])
+            publishes: publishes, router: .router(router.path), vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0)
+        view = viewArena.keep([made.adding(self.vips)])
         sets = programs
         self.arena = arena
     }
 }
 
 extension TargetRecord {
+    /// The target of a VIP object.
+    package init(pool: Int32, at address: IPAddress, portOffset: UInt16) {
+        self.init(kind: .pool, hasPorts: true, rule: -1, first: address, count: 1, ports: PortRange(0, 0), base: -1, pool: pool, portOffset: portOffset)
+    }
+
     fileprivate init(_ target: TranslationTarget, _ kind: Kind, _ place: Int) {
         self.init(
             kind: kind, hasPorts: true, rule: Int32(place), first: target.first, count: target.count,

@@ -270,6 +270,12 @@ extension Simulator {
         case .inGroup: return isMember(place.inPort, extra)
         case .outGroup: return isMember(place.outPort, extra)
         case .ingressGroup: return isMember(ingressPort, extra)
+        case .samePort, .sameHost:
+            guard ingressPort >= 0, place.outPort >= 0 else { return extra.whenAbsent }
+            let (sender, receiver) = (portRecords[Int(ingressPort)], portRecords[Int(place.outPort)])
+            depend(on: receiver.tag)
+            let isSame = extra.kind == .samePort ? ingressPort == place.outPort : sender.host >= 0 && sender.host == receiver.host
+            return isSame != extra.isInverted
         case .traversed:
             var found = false
             for index in 0..<traversedCount where traversed[index] == extra.value || traversed[index] == extra.mask {

@@ -95,9 +95,7 @@ extension Simulator {
     private mutating func findAnswered(
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        let (isMember, bits) = view.pointee.redirected.holds(key.ipSource)
-        verdict.mask.includeSource(prefix: isMember ? 128 : rounded(bits, key.ipSource.family.width))
-        guard isMember else { return true }
+        guard readServer(isSource: true, view) else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
         if key.ipFragment == FragmentKind.later {
@@ -137,6 +135,7 @@ extension Simulator {
         of original: ConnectionTuple, toward next: IPAddress
     ) -> UInt16? {
         verdict.mask.includeSource(prefix: 128)
+        depend(onServer: tuple.destination, view)
         guard view.pointee.targetPorts.contains(tuple.destination, tuple.destinationPort, tuple.ipProtocol),
             bringsAnswers(place, tuple, toward: next)
         else { return nil }

@@ -39,6 +39,7 @@ extension Simulator {
             return nil
         }
         var client = PublishedClient(address: key.ipSource, isReply: false)
+        depend(onServer: key.ipDestination, view)
         let isListed =
             !hasPorts || key.ipFragment == FragmentKind.later
             || view.pointee.serverPorts.contains(key.ipDestination, key.destinationPort, key.ipProtocol)

@@ -30,6 +30,7 @@ extension Simulator {
         if alwaysFollowsConnection(match) { return true }
         guard isAmidConnection else { return false }
         if let floating { return floating.target == match.reply.source }
+        depend(onServer: match.reply.source, view)
         return view.pointee.serverPorts.contains(match.reply.source, match.reply.sourcePort, key.ipProtocol)
     }
 

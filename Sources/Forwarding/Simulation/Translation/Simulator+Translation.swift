@@ -81,7 +81,13 @@ extension Simulator {
             }
             return redirect(to: floating.target, port: nil, isFloating: true, "by floating address", place)
         }
-        guard case .translate(let index) = run(view.pointee.destinationChain, place, 0) else {
+        var target: TargetRecord?
+        switch view.pointee.vips.isEmpty ? .none : findVIP(view, place) {
+        case .refused: return false
+        case .pool(let pool): target = pool
+        case .none: if case .translate(let index) = run(view.pointee.destinationChain, place, 0) { target = view.pointee.targets[Int(index)] }
+        }
+        guard let target else {
             if mayReturn, assumed != nil { return obstruct(.sourceNAT) }
             guard let match = translating.match else { return noteDirect(view, place, packet) }
             if isAmidConnection { return endRemoved(match, place, packet) }
@@ -94,7 +100,6 @@ extension Simulator {
         {
             return obstruct(.mayBeReply)
         }
-        let target = view.pointee.targets[Int(index)]
         var fallback: TranslationMatch?
         if let match = translating.match {
             switch state(of: match, by: target, place, packet) {
@@ -116,6 +121,7 @@ extension Simulator {
         to machine: IPAddress, _ view: UnsafePointer<TranslationView>, _ place: FilterContext,
         _ packet: borrowing SimulatedPacket
     ) -> Bool {
+        depend(onServer: machine, view)
         if hasPorts, key.ipFragment != FragmentKind.later, asksTarget(at: machine, view) {
             guard lookUp(place, packet) else { return false }
             if let match = translating.match, match.reply.source == machine { return apply(match, place) }
@@ -130,8 +136,7 @@ extension Simulator {
 
     /// Whether the packet may be an answer from a machine that connections are redirected to.
     mutating func isRedirected(_ view: UnsafePointer<TranslationView>) -> Bool {
-        let (isMember, bits) = view.pointee.redirected.holds(key.ipSource)
-        verdict.mask.includeSource(prefix: isMember ? 128 : rounded(bits, key.ipSource.family.width))
+        let isMember = readServer(isSource: true, view)
         guard isMember, hasPorts, key.ipFragment != FragmentKind.later else { return isMember }
         return readPort(of: key.ipSource, isSource: true, in: view.pointee.serverPorts)
     }
@@ -162,9 +167,7 @@ extension Simulator {
 
     /// Whether the destination is a port that connections are redirected to.
     mutating func asksTarget(_ view: UnsafePointer<TranslationView>) -> Bool {
-        let (isMember, bits) = view.pointee.redirected.holds(key.ipDestination)
-        verdict.mask.includeDestination(prefix: isMember ? 128 : rounded(bits, key.ipDestination.family.width))
-        return isMember && hasPorts && asksTarget(at: key.ipDestination, view)
+        readServer(isSource: false, view) && hasPorts && asksTarget(at: key.ipDestination, view)
     }
 
     private mutating func asksTarget(at server: IPAddress, _ view: UnsafePointer<TranslationView>) -> Bool {

@@ -95,9 +95,10 @@ extension PortPath {
 extension Topology {
     /// The router's pools that have health checks, sorted by name.
     package func monitored(by router: Router) -> [Pool] {
-        Set(router.poolNames).sorted().compactMap { name in
-            pools[DevicePath(tenant: router.path.tenant, name: name)].flatMap { $0.monitor == nil ? nil : $0 }
-        }
+        let names = Set(router.poolNames)
+        return pools.monitored.values(of: router.path.tenant).filter { pool in
+            names.contains(pool.path.name) || vips.using(pool.path).contains { $0.routerPath == router.path }
+        }.sorted { $0.path < $1.path }
     }
 
     /// The changes that give each router with health checks a port on a reachable host.

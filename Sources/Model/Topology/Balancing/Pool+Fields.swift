@@ -18,6 +18,9 @@ extension PoolMember: CustomStringConvertible {
     /// As in `lan/vm`, `alias web` or `group web`; `nil` for a member with an address.
     package var selector: String? { workload ?? alias.map { "alias \($0)" } ?? group.map { "group \($0)" } }
 
+    fileprivate var plannedSettings: String {
+        "weight \(weight) \(state)" + (host.map { " on \($0)" } ?? "") + (isLeaving ? " leaving" : "")
+    }
 }
 
 extension VirtualAddress: CustomStringConvertible {
@@ -29,10 +32,11 @@ extension VirtualAddress: CustomStringConvertible {
 
 }
 
-extension Pool: TenantObject {
+extension Pool: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 11, "pool", table: .init(\.pools))
     package static let columns = [Column("algorithm"), Column("persistence"), Column(counting: "members")]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("algorithm", \.algorithm, .choice, "Choice of a member for a new connection").always(),
         Field(
             "persistence", \.persistence, .optional(.seconds(1...longestPersistence)),
@@ -45,7 +49,7 @@ extension Pool: TenantObject {
             [("monitor", $0.monitor?.description ?? "")]
         },
         Field("members", \.members, .records(), "The servers; 1024 at most").always(in: .api).keepingItems()
-            .labeled("member").planned { $0.members.map { ("member \($0.name)", "weight \($0.weight) \($0.state)") } },
+            .labeled("member").planned { $0.members.map { ("member \($0.name)", $0.plannedSettings) } },
     ]
 
     package static func details(of pool: Value) -> (columns: [Column], rows: [Value])? {
@@ -92,6 +96,8 @@ extension PoolMember: Record {
             .identifyingItem(),
         Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
         Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
+        Field("host", \.host, .optional(.name), "Its host, for `locality`").usually("that of its port").since(14),
+        Field("leaving", \.isLeaving, .flag, "It serves, but doesn't count for a VIP's `announce` and `healthPort`").since(14),
     ]
 
     package var caption: String? { name }

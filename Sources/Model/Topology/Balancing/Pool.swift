@@ -26,6 +26,7 @@ package struct Pool: Sendable, Equatable {
 
     /// Unique among the tenant's pools.
     package var path: DevicePath
+    package var ownership = Ownership()
     package var algorithm = Algorithm.roundRobin
     package var locality = Locality.any
     /// Seconds that a client sticks to its member after its last new connection; `nil` balances each connection.
@@ -63,6 +64,9 @@ package struct PoolMember: Sendable, Hashable {
     /// Not stored: the port that a selector found, and whether the member is on the host that forwards.
     package var selected: PortPath?
     package var isLocal = false
+    /// The member's host for ``Pool/locality``, in place of that of its port.
+    package var host: String?
+    package var isLeaving = false
     /// `nil` keeps the packet's destination port.
     package var port: UInt16?
     /// Relative share, 0 to ``largestWeight``. 0: no new connections.
@@ -77,6 +81,9 @@ package struct PoolMember: Sendable, Hashable {
         self.weight = weight
         self.state = state
     }
+
+    /// - Parameter name: the host that the topology was resolved for.
+    package func isLocal(on name: String) -> Bool { host.map { $0 == name } ?? isLocal }
 }
 
 /// A VIP: a router's address and ports that a pool serves. The destination is translated to the member's. The source is

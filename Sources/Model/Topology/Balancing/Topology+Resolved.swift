@@ -25,7 +25,7 @@ extension Topology {
         }
         var indexes: [Set<DevicePath>: WorkloadIndex] = [:]
         var selected: [String: Int] = [:]
-        for var pool in pools.values.filter(\.followsWorkloads).sorted(by: { $0.path < $1.path }) {
+        for var pool in pools.following.values.sorted(by: { $0.path < $1.path }) {
             let bridges = self.bridges(serving: pool.path)
             let index =
                 indexes[bridges] ?? WorkloadIndex(bridges.flatMap(topology.ports.ports(of:)), onlyBound: host != nil)
@@ -60,7 +60,7 @@ extension Topology {
 
     /// The tenant's bridges that links connect to the pool's routers; all of them while no router uses the pool.
     private func bridges(serving pool: DevicePath) -> Set<DevicePath> {
-        var unseen = routers.values.filter { $0.balances(pool) }.map(\.path)
+        var unseen = routers.values.filter { balances($0, pool) }.map(\.path)
         if unseen.isEmpty { return Set(bridges.keys.filter { $0.tenant == pool.tenant }) }
         var found = Set(unseen)
         while let device = unseen.popLast() {
@@ -106,7 +106,7 @@ private struct WorkloadIndex {
                 if let container = port.container, !containers.insert(container).inserted { continue }
                 for address in port.serverAddresses(leases) {
                     var member = PoolMember(address, port: entry.port, weight: entry.weight, state: entry.state)
-                    member.selected = port.path
+                    (member.selected, member.isLeaving) = (port.path, entry.isLeaving)
                     if names.insert(member.name).inserted { members.append(member) }
                 }
             }
@@ -120,7 +120,7 @@ extension Pool {
     package static let selectedPerTenant = 16_384
 
     /// Whether the members in force depend on ports.
-    package var followsWorkloads: Bool { locality != .any || members.contains { $0.selector != nil } }
+    package var followsWorkloads: Bool { members.contains { $0.selector != nil || locality != .any && $0.host == nil } }
 }
 
 extension Port {

@@ -5,6 +5,7 @@ import Wire
 /// A virtual layer 2 switch.
 package struct Bridge: Sendable, Equatable {
     package var path: DevicePath
+    package var ownership = Ownership()
     /// Administrative state: a disabled bridge drops everything.
     package var isEnabled = true
     /// The networks that live on it; a hint for people and for address services.
@@ -40,13 +41,14 @@ package struct Bridge: Sendable, Equatable {
     package init(path: DevicePath) { self.path = path }
 }
 
-extension Bridge: TenantObject {
+extension Bridge: TenantObject, OwnableObject {
     package static let kind = ObjectKind(
         Self.self, code: 1, "bridge", layout: .devices, rank: 3, table: .init(\.bridges, by: \.path))
     package static let columns = [
         Column("enabled"), Column("subnets"), Column("hostBridge", title: "HOST BRIDGE"), Column("description"),
     ]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("description", \.comment, .optional(.line), "A note for people").since(12),
         Field("enabled", \.isEnabled, .flag, "A disabled bridge drops everything").always(in: .api),
         Field("subnet", \.subnets, .list(.network), "Networks on the bridge: defaults for routers, DHCP, RA and DNS")

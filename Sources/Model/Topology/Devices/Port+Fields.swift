@@ -2,7 +2,7 @@
 import Fields
 import Wire
 
-extension Port: ObjectType {
+extension Port: OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 3, "port", .ofDevice, rank: 5, table: .ports)
     package static let columns = [
         Column("enabled"), Column("addresses"),
@@ -65,6 +65,11 @@ extension Port: ObjectType {
             set: { $0.filters.outbound = $1 }
         )
         .naming("chain"),
+        Field(
+            "egress", .optional(.name), "Bridges: chain for the workload's requests, after all NAT", get: \.filters.egress,
+            set: { $0.filters.egress = $1 }
+        )
+        .only(if: \.isOfBridge).naming("chain").since(14),
         Field("groups", .set(.name), "Port groups", get: \.groups, set: { $0.groups = $1 })
             .naming("port-group"),
         Field(
@@ -191,6 +196,7 @@ extension Port: ObjectType {
             get: \.hostRoutes, set: { $0.hostRoutes = $1 }
         )
         .changed(by: .operators).only(in: .api).since(13),
+        originField,
         Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
             .only(in: .api).always(),
     ]
@@ -207,8 +213,7 @@ extension Port: ObjectType {
     package var key: ObjectKey { .port(path) }
     package var manager: String? {
         if isMonitor { return Topology.cluster }
-        return path.device.tenant == NeutronResource.tenant || peer?.device.tenant == NeutronResource.tenant
-            ? NeutronResource.owner : owner
+        return Ownership.impliedOwner(of: path.device.tenant) ?? Ownership.impliedOwner(of: peer?.device.tenant) ?? owner
     }
     package var assignedKey: UInt32? {
         get { tunnelKey }

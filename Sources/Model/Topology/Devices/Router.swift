@@ -5,6 +5,7 @@ import Wire
 /// A virtual router.
 package struct Router: Sendable, Equatable {
     package var path: DevicePath
+    package var ownership = Ownership()
     /// Administrative state: a disabled router answers "administratively prohibited".
     package var isEnabled = true
     /// Static routes; connected networks follow from the ports' addresses.
@@ -18,12 +19,13 @@ package struct Router: Sendable, Equatable {
     package var outside = Outside.none
     package var reach: [Reach] = []
     package var publications: [Publication] = []
+    package var hostBGP: HostBGP?
     /// The tunnel key of its ports to the hosts; 0 without ``outside``.
     package var outsideKey: UInt32 = 0
 
     package init(path: DevicePath) { self.path = path }
 
-    /// Whether the members of a pool are behind one of its addresses.
+    /// Whether the members of a pool are behind one of its own lists. See ``Topology/balances(_:_:)``.
     package func balances(_ pool: DevicePath) -> Bool {
         path.tenant == pool.tenant
             && (translation.virtual.contains { $0.pool == pool.name } || publications.contains { $0.pool == pool.name })
@@ -35,11 +37,12 @@ package struct Router: Sendable, Equatable {
     var poolNames: [String] { translation.virtual.map(\.pool) + publications.compactMap(\.pool) }
 }
 
-extension Router: TenantObject {
+extension Router: TenantObject, OwnableObject {
     package static let kind = ObjectKind(
         Self.self, code: 2, "router", layout: .devices, rank: 4, table: .init(\.routers, by: \.path))
     package static let columns = [Column("enabled"), Column(counting: "routes")]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("enabled", \.isEnabled, .flag, "A disabled router rejects all packets").always(in: .api),
         Field("routes", \.routes, .records(), "Static routes; 10,000 at most").labeled("route").always(in: .api)
             .itemized { $0.routes.map(\.description).sorted() },
@@ -64,6 +67,8 @@ extension Router: TenantObject {
             "Ports of the hosts that lead to machines; 256 at most"
         )
         .changed(by: .operatorsSet).since(6).itemized { $0.publications.map(\.summary) },
+        Field("hostBgp", \.hostBGP, .optional(.record()), "Hosts announce its VIP objects by BGP, not on their LAN")
+            .changed(by: .operators).since(14),
         Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Key of `outside` in tunnels. Not read")
             .only(in: .api).written { router, _ in router.outside != .none }.since(6),
     ]

@@ -60,6 +60,8 @@ package enum Principal: Sendable, Equatable, CustomStringConvertible {
     case cluster
     /// A client of a node's Unix socket.
     case localOperator
+    /// The controller and the pods of a tenant's Kubernetes cluster.
+    case kubernetes(tenant: String)
     case other(String)
 
     package var description: String {
@@ -69,17 +71,19 @@ package enum Principal: Sendable, Equatable, CustomStringConvertible {
         case .certificate(let name): "certificate \(name)"
         case .cluster: Topology.cluster
         case .localOperator: "the local operator"
+        case .kubernetes(let tenant): "kubernetes \(tenant)"
         case .other(let text): text
         }
     }
 
     package init(_ text: String) {
         let name = String(text.drop { $0 != " " }.dropFirst())
-        let candidates: [Principal] = [.node(name), .key(name), .certificate(name), .cluster, .localOperator]
+        let candidates: [Principal] = [.node(name), .key(name), .certificate(name), .cluster, .localOperator, .kubernetes(tenant: name)]
         self = candidates.first { $0.description == text } ?? .other(text)
     }
 
     package var isNode: Bool { if case .node = self { true } else { false } }
+    package var isKubernetes: Bool { if case .kubernetes = self { true } else { false } }
 }
 
 /// Who made a change, and from where. Stored as in `key deploy (192.0.2.7)`.

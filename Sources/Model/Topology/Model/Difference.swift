@@ -20,6 +20,7 @@ package struct TopologyDifference: Sendable {
     package var addressGroups: Set<DevicePath> { self[AddressGroup.kind] }
     package var securityGroups: Set<DevicePath> { self[SecurityGroup.kind] }
     package var pools: Set<DevicePath> { self[Pool.kind] }
+    package var vips: Set<DevicePath> { self[VIP.kind] }
     package var mirrors: Set<DevicePath> { self[Mirror.kind] }
     package var hosts: Set<String> { Set(self[Host.kind].map(\.tenant)) }
     package var zones: Set<String> { Set(self[TunnelZone.kind].map(\.tenant)) }
@@ -34,6 +35,11 @@ package struct TopologyDifference: Sendable {
     package init(from old: Topology, to new: Topology) {
         for kind in ObjectKind.all where kind != Port.kind {
             for key in old.changes(of: kind, to: new) { add(key, old[key], new[key]) }
+        }
+        // A router's first and last VIP switch its NAT on and off.
+        for case let router? in Set(vips.flatMap { [old.vips[$0]?.routerPath, new.vips[$0]?.routerPath] })
+        where (old.vips.count(of: router) == 0) != (new.vips.count(of: router) == 0) {
+            paths[Router.kind, default: []].insert(router)
         }
         let changes = old.ports.changes(to: new.ports)
         ports.reserveCapacity(changes.count)

@@ -22,6 +22,8 @@ package final class ObjectKind: Sendable, Hashable {
         TenantDefaults.kind,
         Expectations.kind,
         Protection.kind,
+        VIP.kind,
+        KubernetesCluster.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.

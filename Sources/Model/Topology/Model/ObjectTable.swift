@@ -15,6 +15,13 @@ final class ObjectTable: @unchecked Sendable {  // The closures capture only key
         changes = { $0[keyPath: path].changes(to: $1[keyPath: path]).map { ObjectKey(T.kind, $0) } }
     }
 
+    init<T: IndexedTable>(_ path: WritableKeyPath<Topology, T>) {
+        get = { $0[keyPath: path][$1.path].map { TopologyObject($0) } }
+        set = { $0[keyPath: path][$1.path] = $2?.as() }
+        keys = { $0[keyPath: path].keys.map { ObjectKey(T.Object.kind, $0) } }
+        changes = { $0[keyPath: path].all.changes(to: $1[keyPath: path].all).map { ObjectKey(T.Object.kind, $0) } }
+    }
+
     init<Name, T: ObjectType>(_ path: WritableKeyPath<Topology, [Name: T]>, by name: @escaping (ObjectKey) -> Name) {
         get = { $0[keyPath: path][name($1)].map { TopologyObject($0) } }
         set = { $0[keyPath: path][name($1)] = $2?.as() }
@@ -94,7 +101,7 @@ extension Topology {
     }
 
     /// Keys of the objects of a kind that differ in another topology.
-    func changes(of kind: ObjectKind, to new: Topology) -> [ObjectKey] {
+    package func changes(of kind: ObjectKind, to new: Topology) -> [ObjectKey] {
         kind.table?.changes(self, new)
             ?? (objects[kind] ?? .init()).changes(to: new.objects[kind] ?? .init()).map { ObjectKey(kind, $0) }
     }

@@ -12,10 +12,12 @@ package protocol ObjectType: Record {
     /// The object with all defaults.
     init(_ key: ObjectKey)
     var key: ObjectKey { get }
-    /// The tunnel key that the cluster assigns, 0 before it has; `nil` if the kind has none.
+    /// The tunnel key or entry port that the cluster assigns, 0 before it has; `nil` if the kind has none.
     var assignedKey: UInt32? { get set }
     /// The program that manages the object. `apply`, `diff` and `export` leave such objects alone.
     var manager: String? { get }
+    /// Always empty, except in an ``OwnableObject``.
+    var ownership: Ownership { get set }
 
     /// Sets the defaults that depend on other objects, before `given` is read.
     mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect)
@@ -62,7 +64,11 @@ extension ObjectType {
         get { nil }
         set {}
     }
-    package var manager: String? { key.tenant == NeutronResource.tenant ? NeutronResource.owner : nil }
+    package var manager: String? { ownership.owner ?? Ownership.impliedOwner(of: key.tenant) }
+    package var ownership: Ownership {
+        get { Ownership() }
+        set {}
+    }
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {}
     package mutating func restoreOwnedFields(from topology: Topology) {}
     package func check(in topology: Topology, _ found: inout [Problem]) {}

@@ -75,7 +75,7 @@ package struct Plan: Sendable, Equatable {
             for key in current.keys where key.tenant.map(tenants.contains) == true && wanted[key] == nil {
                 // A router's port for health checks goes only with its router.
                 let isOrphan = current[key]?.as(Port.self)?.isMonitor == true && wanted.routers[key.path] == nil
-                if current[key]?.content.manager != nil, !isOrphan { continue }
+                if current.manager(of: key) != nil, !isOrphan { continue }
                 items.append(Item(action: .delete, key: key, object: nil, changes: []))
             }
         }

@@ -90,7 +90,7 @@ package struct Publication: Record {
 }
 
 extension Form<PortRange> {
-    fileprivate static let hostPorts = scalar(
+    static let hostPorts = scalar(
         portRange.syntax, portRange.schema,
         parse: { text, _ in PortRange(text).flatMap { $0.first > 0 && $0.first <= $0.last ? $0 : nil } },
         write: portRange.write)

@@ -36,10 +36,11 @@ extension Topology {
                     isOfContainer: true, host: host)
             }
         }
-        if own.isEmpty, router.publications.isEmpty { return ([], [:]) }
-        let publishing = hosts.keys.filter { name in name == host || router.publications.contains { $0.isOn(name) } }
-            .sorted()
+        let hasVIPs = vips.publishedCount(of: router.path) > 0
+        if own.isEmpty, router.publications.isEmpty, !hasVIPs { return ([], [:]) }
+        let publishing = hosts.keys.filter { $0 == host || mayPublish(router, on: $0) }.sorted()
         var names = publishing.map { (name: $0, host: $0) }
+        if hasVIPs { names += publishing.map { (Transit.vipEntryName(of: $0), $0) } }
         if router.publications.count(where: { $0.address != nil }) > 1 {
             names += publishing.flatMap { host in router.services(on: host).entryNames.map { ($0, host) } }
         }
@@ -86,6 +87,9 @@ extension Topology {
             let served = Set(router.translation.virtual.map(\.id))
             router.translation.virtual += services.flatMap { service in
                 service.virtualAddresses.filter { served.contains("\(service.id) \($0.address.family)") }
+            }
+            if vips.publishedCount(of: router.path) > 0 {
+                router.translation.vipEntries = Transit.vipEntries(of: host, among: hosts.keys)
             }
             topology.routers[router.path] = router
         }

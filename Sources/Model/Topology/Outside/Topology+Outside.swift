@@ -18,6 +18,10 @@ extension Topology {
             .filter { $0.outside == .hosts }.min { $0.path < $1.path }
     }
 
+    func mayPublish(_ router: Router, on host: String) -> Bool {
+        vips.publishedCount(of: router.path) > 0 || router.publications.contains { $0.isOn(host) }
+    }
+
     /// The topology that a host forwards by.
     package func withOutside(on host: String) -> Topology {
         let all = outsideRouters
@@ -27,7 +31,7 @@ extension Topology {
         for var router in all {
             // Answers to published ports return to the host that the client asked.
             for (name, addresses) in transit
-            where name == host || router.publications.contains(where: { $0.isOn(name) }) {
+            where name == host || mayPublish(router, on: name) {
                 let port = Port(outsideOf: router, on: name, isLocal: name == host)
                 topology.ports[port.path] = port
                 for address in addresses {

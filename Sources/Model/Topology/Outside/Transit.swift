@@ -39,6 +39,13 @@ package enum Transit {
         addresses(of: hosts.sorted() + others, in: entryNumbers)
     }
 
+    /// Published ``VIP``s have an entry address of their own on each host, because their ports there are arbitrary.
+    static func vipEntryName(of host: String) -> String { "\(host) vips" }
+
+    package static func vipEntries(of host: String, among hosts: some Collection<String>) -> [IPAddress] {
+        entries(hosts: hosts, others: hosts.sorted().map(vipEntryName))[vipEntryName(of: host)] ?? []
+    }
+
     package static func entryNetwork(_ family: AddressFamily) -> Prefix {
         Prefix(address(entryNumbers.lowerBound, family), length: family.width - 13)
     }

@@ -8,6 +8,7 @@ import Wire
 package struct Chain: Sendable, Equatable {
     /// Unique among the tenant's chains.
     package var path: DevicePath
+    package var ownership = Ownership()
     package var rules: [Rule] = []
 
     package static let rulesPerChain = 4096
@@ -56,17 +57,21 @@ package struct Filters: Sendable, Hashable {
     package var inbound: String?
     /// `nil` passes all packets.
     package var outbound: String?
+    /// Only for workloads' ports. It sees their requests as these leave the virtual network, so with a VIP's real server.
+    package var egress: String?
 
     package init() {}
 
+    /// Whether there is no chain that the frozen layouts store.
     package var isEmpty: Bool { inbound == nil && outbound == nil }
 }
 
-extension Chain: TenantObject {
+extension Chain: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 6, "chain", rank: 8, table: .init(\.chains))
     package static let spelling = Spelling(body: "rules")
     package static let columns = [Column(counting: "rules")]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("rules", \.rules, .records().protecting(unless: "[]"), "The rules, in order").labeled("rule").always()
             .planned { $0.rules.map { ("rule \($0.id)", $0.description) } }
     ]

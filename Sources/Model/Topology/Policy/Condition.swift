@@ -30,6 +30,8 @@ package struct Condition: Sendable, Hashable {
     package var ingressPortGroup: Match<String>?
     /// A device of the tenant that the packet went through.
     package var traversed: Match<String>?
+    /// Known to outbound chains.
+    package var sender: SenderLocation?
 
     /// EtherType, behind VLAN tags.
     package var etherType: Match<UInt16>?
@@ -78,6 +80,12 @@ package struct Condition: Sendable, Hashable {
         sourcePorts != nil || destinationPorts != nil || icmp != nil || tcpFlags != nil
     }
     package var readsState: Bool { states != nil || direction != nil }
+}
+
+/// Where a packet entered the virtual network, relative to the port that it leaves by.
+package enum SenderLocation: String, Sendable, CaseIterable {
+    case samePort = "same-port"
+    case sameHost = "same-host"
 }
 
 /// A MAC with a bit mask.

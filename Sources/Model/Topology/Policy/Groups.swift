@@ -6,6 +6,7 @@ import Wire
 package struct PortGroup: Sendable, Equatable {
     /// Unique among the tenant's port groups.
     package var path: DevicePath
+    package var ownership = Ownership()
     /// Whether replies may arrive on any port of the group. Connection state is replicated to all their hosts before
     /// the first packet is forwarded.
     package var isStateful = false
@@ -17,6 +18,7 @@ package struct PortGroup: Sendable, Equatable {
 package struct AddressGroup: Sendable, Equatable {
     /// Unique among the tenant's address groups.
     package var path: DevicePath
+    package var ownership = Ownership()
     /// The addresses, IPv4 and IPv6.
     package var members: Set<Prefix> = []
 
@@ -25,18 +27,21 @@ package struct AddressGroup: Sendable, Equatable {
     package init(path: DevicePath) { self.path = path }
 }
 
-extension PortGroup: TenantObject {
+extension PortGroup: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 7, "port-group", layout: .list, table: .init(\.portGroups))
-    package static let fields: [Field] = [
+    package static let columns = [Column("stateful")]
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("stateful", \.isStateful, .flag, "Answers may come back by any port of the group").always(in: .api)
     ]
 }
 
-extension AddressGroup: TenantObject {
+extension AddressGroup: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 8, "address-group", rank: 6, table: .init(\.addressGroups))
     package static let spelling = Spelling(body: "addresses")
     package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("addresses", \.members, .set(.addressOrNetwork), "The members; 65,536 at most").always().itemized {
             $0.members.sorted().map(\.description)
         }

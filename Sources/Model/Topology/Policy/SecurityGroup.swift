@@ -10,6 +10,7 @@ import Wire
 package struct SecurityGroup: Sendable, Equatable {
     /// Security groups and port groups of a tenant share one namespace.
     package var path: DevicePath
+    package var ownership = Ownership()
     /// Allowed traffic to the machines.
     package var inward: [SecurityRule] = []
     /// Allowed traffic from the machines; empty allows all.
@@ -132,10 +133,11 @@ extension SecurityRule {
     }
 }
 
-extension SecurityGroup: TenantObject {
+extension SecurityGroup: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 9, "security-group", table: .init(\.securityGroups))
     package static let columns = [Column(counting: "in"), Column(counting: "out", empty: "everything")]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("in", \.inward, rules, "Packets that its machines may get; 512 rules at most").always(in: .api)
             .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
         Field("out", \.outward, rules.protecting(unless: "out: []"), "Packets that they may send; 512 rules at most")

@@ -11,7 +11,7 @@ extension Topology {
         case .ports: ports.count(ofTenant: tenant)
         case .chains: chains.count(of: tenant)
         case .groups: portGroups.count(of: tenant) + addressGroups.count(of: tenant) + securityGroups.count(of: tenant)
-        case .pools: pools.count(of: tenant)
+        case .pools: pools.all.count(of: tenant)
         case .entries: entries(of: tenant, ownRouters)
         case .healthChecks: ownRouters.count { !monitored(by: $0).isEmpty }
         case .floatingAddresses: ownRouters.reduce(0) { $0 + $1.translation.floating.count }
@@ -36,7 +36,8 @@ extension Topology {
             count += (group.inward + group.outward).reduce(0) { $0 + $1.entries }
         }
         for group in addressGroups.values(of: tenant) { count += group.members.count }
-        for pool in pools.values(of: tenant) { count += pool.members.count }
+        for pool in pools.values(of: tenant) { count += pool.members.count * max(1, vips.count(using: pool.path)) }
+        for vip in vips.values(of: tenant) { count += vip.addresses.count + vip.clients.count }
         return count
     }
 }

@@ -14,6 +14,8 @@ package struct Translation: Sendable, Hashable {
     package var floating: [FloatingAddress] = []
 
     package var virtual: [VirtualAddress] = []
+    /// Not stored: the entry addresses that this host sends published ``VIP``s to.
+    package var vipEntries: [IPAddress] = []
 
     package static let rulesPerRouter = 1024
     package static let floatingPerRouter = 4096

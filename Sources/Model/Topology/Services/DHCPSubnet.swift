@@ -70,7 +70,7 @@ package struct DHCPRange: Sendable, Hashable, CustomStringConvertible {
         return Int(min(last.low - first.low, 1 << 40)) + 1
     }
 
-    init?(_ text: String) {
+    package init?(_ text: String) {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { IPAddress(String($0)) }
         guard ends.count <= 2, let first = ends[0], let last = ends[ends.count - 1] else { return nil }
         self.init(first, last)

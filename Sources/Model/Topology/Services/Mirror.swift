@@ -34,6 +34,7 @@ package struct Mirror: Sendable, Equatable {
 
     /// Unique among the tenant's mirrors.
     package var path: DevicePath
+    package var ownership = Ownership()
     package var isEnabled = true
     /// Ports as `device/port`, and devices, which stand for all their inbound traffic. Deleted sources are ignored.
     package var sources: Set<String> = []
@@ -90,14 +91,15 @@ package struct Mirror: Sendable, Equatable {
     }
 }
 
-extension Mirror: TenantObject {
+extension Mirror: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 12, "mirror", table: .init(\.mirrors))
     package static let spelling = Spelling(manifest: .lists)
     package static let columns = [
         Column("from", most: 4), Column("direction"), Column("to"),
         Column(title: "STATE") { $0["enabled"] == false ? "off" : "on" },
     ]
-    package static let fields: [Field] = [
+    package static let fields = settings + ownershipFields
+    private static let settings: [Field] = [
         Field("enabled", \.isEnabled, .flag, "A disabled mirror copies nothing").always(in: .api),
         Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required().mentioning(
             .path),

@@ -81,7 +81,7 @@ extension Topology {
         var topology = self
         for port in lost { topology.ports[port.path]?.isEnabled = true }
         let addresses = Set(lost.flatMap(\.addresses).map(\.address))
-        for pool in pools.values(of: tenant) where pool.monitor != nil {
+        for pool in pools.monitored.values(of: tenant) {
             for (index, member) in pool.members.enumerated() where addresses.contains(member.address) {
                 topology.pools[pool.path]?.members[index].state = .up
             }
@@ -99,8 +99,8 @@ extension Agent {
         var topology = forAnalysis(withCurrentMembers(configured))
         let dead = Set(reach().dead.flatMap { topology.ports.bound(to: $0).values.joined() })
         for path in dead { topology.ports[path]?.isEnabled = false }
-        for var pool in topology.pools.values where pool.monitor != nil {
-            let routers = topology.routers.values.filter { $0.balances(pool.path) }
+        for var pool in topology.pools.monitored.values {
+            let routers = topology.routers.values.filter { topology.balances($0, pool.path) }
             for (place, member) in pool.members.enumerated()
             where routers.allSatisfy({
                 state.health(of: member.identity, pool: .balance(pool.path, router: $0.path))?.isUp == false

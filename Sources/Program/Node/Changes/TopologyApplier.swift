@@ -87,12 +87,13 @@ final class TopologyApplier: NodeService {
     private func apply() {
         let topology = identityFile.topology(of: replica.state)
         let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
-        let pools = agent.topology.pools
+        let (pools, published) = (agent.topology.pools, agent.topology.vips.published)
         agent.apply(
             agent.captures.addingMirrors(to: derive(topology)).withMonitorPorts(
                 from: standingIn.withLock { $0 }, on: agent.host))
         Log.datapath.debug("topology applied", metadata: ["revision": "\(topology.revision)"])
         if agent.topology.pools != pools { runtime.fire(.membersChanged) }
+        if topology.vips.published != published { runtime.fire(.publishedVIPsChanged) }
         if hasOtherTunnels { runtime.fire(.tunnelsChanged) }
         let ready = progress.withLock { progress in
             progress.applied = topology.revision

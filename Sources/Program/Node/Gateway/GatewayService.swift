@@ -273,7 +273,7 @@ final class GatewayService: NodeService {
         let current = agent.withCurrentMembers(topology)
         for router in topology.routers.values where !router.translation.virtual.isEmpty {
             let addresses = current.unservedAddresses(of: router) { [lost = omissions.apart] pool, member in
-                (member.isLocal || pool.locality != .require)
+                (member.isLocal(on: agent.host) || pool.locality != .require)
                     && agent.works(member, in: pool, behind: router.path, lost: lost)
             }
             if !addresses.isEmpty { omissions.unserved[router.path] = addresses }

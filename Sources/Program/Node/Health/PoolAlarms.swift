@@ -42,7 +42,7 @@ extension Agent {
     }
 
     private func fullPoolAlarms(_ topology: Topology) -> [Alarm] {
-        let pools = topology.pools.values.filter { $0.members.last?.selected != nil }
+        let pools = Array(topology.pools.selecting.values)
         let counts = Dictionary(
             pools.map { ($0.path.tenant, $0.members.count { $0.selected != nil }) }, uniquingKeysWith: +)
         let full =

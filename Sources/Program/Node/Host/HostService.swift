@@ -71,7 +71,7 @@ final class HostService: NodeService {
 
     var controllers: [Controller] {
         [
-            Controller("host-network", on: [Self.awaited], every: .seconds(1), thread: worker) { [self] _ in reconcile()
+            Controller("host-network", on: [Self.awaited, .publishedVIPsChanged], every: .seconds(1), thread: worker) { [self] _ in reconcile()
             }.with(initialDelay: .seconds(1)),
             Controller("host-probes", every: .seconds(1), thread: worker) { [self] pass in
                 if !verify() { pass.cooldown = .fixed(.seconds(3)) }
@@ -239,7 +239,8 @@ final class HostService: NodeService {
             DroppedErrors.attempt("published ports may hide servers of the host") {
                 try progress.servers.find(at: desired.contestedPorts)
             } ?? []
-        environment.listeners.formUnion(ownPorts)
+        environment.nodePorts = ownPorts
+        environment.listeners.formUnion(environment.nodePorts)
         for path in desired.workloads {
             environment.leases[path] = agent.leases(at: path)
         }

@@ -16,7 +16,7 @@ extension NodeReports {
         let stored = replica.state.topology
         let topology = agent.withCurrentMembers(stored)
         guard let path = DevicePath(name), let pool = topology.pools[path] else { return [] }
-        let routers = topology.routers.values.filter { $0.balances(path) }.sorted { $0.path < $1.path }
+        let routers = topology.routers.values.filter { topology.balances($0, path) }.sorted { $0.path < $1.path }
         return pool.members.map { member in
             MemberAnswer(
                 member: member.value(.api), workload: member.selected?.description,
@@ -33,6 +33,9 @@ extension NodeReports {
         let known = agent.health(of: member, in: pool, behind: router.path)
         // A member without a configured port gets connections at the ports of the virtual address.
         var ports: Set<UInt32> = []
+        for vip in replica.state.topology.vips.using(pool.path) where vip.routerPath == router.path {
+            ports.insert(UInt32(vip.transport.number) << 16 | UInt32(member.port ?? vip.port))
+        }
         for virtual in router.translation.virtual + replica.state.topology.publishedAddresses(of: router)
         where virtual.pool == pool.path.name {
             if let own = member.port {

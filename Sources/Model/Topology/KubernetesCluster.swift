@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Wire
+
+/// Makes a tenant the network of a Kubernetes cluster.
+package struct KubernetesCluster: Sendable, Equatable {
+    /// How to reach the cluster, and what an operator grants it beyond its tenant.
+    package struct Settings: Sendable, Equatable {
+        /// `nil`: the nodes are pods of that cluster, and use their service account.
+        package var kubeconfig: String?
+        package var bridge = "pods"
+        /// Empty: all hosts.
+        package var hosts: Set<String> = []
+        package var serviceNetworks: [Prefix] = []
+        package var hostPorts: Set<PortRange> = []
+        package var externalAddresses: [Prefix] = []
+        package var loadBalancerAddresses: [DHCPRange] = []
+        package var isRetired = false
+    }
+
+    package var path: DevicePath
+    package var ownership = Ownership()
+    package var settings = Settings()
+
+    package static let owner = "kubernetes"
+
+    package init(path: DevicePath) { self.path = path }
+
+    package init(of tenant: String) { self.init(path: DevicePath(tenant: tenant, name: "default")) }
+
+    package var bridge: DevicePath { DevicePath(tenant: path.tenant, name: settings.bridge) }
+}
+
+extension KubernetesCluster: TenantObject, OwnableObject {
+    package static let kind = ObjectKind(Self.self, code: 18, "kubernetes-cluster", layout: .tenantField, since: 14)
+    package static let fields: [Field] =
+        [
+            Field("kubernetes", \.settings, .record(), "The Kubernetes cluster whose pods and Services the tenant has")
+                .always().changed(by: .operatorsEnforce)
+        ] + ownershipFields
+
+    package func reservedChange(from old: Self?) -> String? { old?.settings == settings ? nil : "kubernetes" }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) {
+        if path != Self(of: path.tenant).path { found.add(key, "would have no effect", remedy: "name it default") }
+        if settings.kubeconfig == nil, ownership.owner == nil {
+            found.add(key, "has no kubeconfig", remedy: "name a file that all voters have")
+        }
+    }
+}
+
+extension KubernetesCluster.Settings: Record {
+    package static let blank = Self()
+    package static let fields: [Field] = [
+        Field("kubeconfig", \.kubeconfig, .optional(.checked("an absolute path") { $0.hasPrefix("/") }), "File on each voter"),
+        Field("bridge", \.bridge, .name, "Bridge of the pods. Its router needs `outside: hosts`").mentioning(.name(kinds: ["bridge"])),
+        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that are its nodes").usually("all"),
+        Field("serviceNetworks", \.serviceNetworks, Port.hostRouteList, "Networks of cluster IPs. Those hosts route them to the tenant").required(),
+        Field("hostPorts", \.hostPorts, .set(.hostPorts), "Ports of those hosts that NodePorts and hostPorts may use"),
+        Field("externalAddresses", \.externalAddresses, .list(.addressOrNetwork), "Addresses that Services may have as external IPs"),
+        Field("loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Addresses that LoadBalancer Services get"),
+        Field("retired", \.isRetired, .flag, "Deletes all that was made for the cluster, also the ports of running pods"),
+    ]
+
+    private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in
+        if let range = DHCPRange(text) { return range.first.family == range.last.family && range.count > 0 ? range : nil }
+        let network = try Form<Prefix>.parseNetwork(text)
+        return DHCPRange(network.address, network.address.advanced(by: 1 << min(network.family.width - network.length, 24) - 1))
+    }
+}
+
+extension Topology {
+    package func kubernetesCluster(of tenant: String) -> KubernetesCluster? { self[KubernetesCluster(of: tenant).key]?.as() }
+
+    /// In order.
+    package var kubernetesClusters: [KubernetesCluster] { keys(of: KubernetesCluster.kind).sorted().compactMap { self[$0]?.as() } }
+}
