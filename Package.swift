@@ -179,10 +179,14 @@ let integrationsLayer: [Target] = [
     target("Integrations/Kubernetes", ["Fields", "Machines", "TLS", "Topology", "Wire"], small),
     target(
         "Integrations/KubernetesController",
-        ["Client", "Controllers", "Endpoints", "Fields", "Kubernetes", "Linux", "Log", "Machines", "Manifest", "Store", "TLS", "Topology", "Wire", nioCore], small),
+        [
+            "Client", "Controllers", "Endpoints", "Fields", "Kubernetes", "Linux", "Log", "Machines", "Manifest",
+            "Store", "TLS", "Topology", "Wire", nioCore,
+        ], small),
     target(
         "Integrations/Runtimes",
-        ["Answers", "Client", "Fields", "HostStack", "Kubernetes", "Linux", "Machines", "Netlink", "Topology", "Wire"], small),
+        ["Answers", "Client", "Fields", "HostStack", "Kubernetes", "Linux", "Machines", "Netlink", "Topology", "Wire"],
+        small),
     target(
         "Integrations/Docker",
         [
@@ -207,7 +211,8 @@ let programLayer: [Target] = [
         [
             "API", "Agent", "Answers", "CLinux", "Consensus", "Controllers", "Datapath", "Diagnosis", "Docker",
             "Doctor", "Encryption", "Endpoints", "Fabric", "Fields", "FlowState", "FlowTables", "Founding", "Gateway",
-            "Gossip", "Health", "HostSide", "HostStack", "Hypervisors", "Kubernetes", "KubernetesController", "Linux", "Log", "Machines", "Names", "Netlink",
+            "Gossip", "Health", "HostSide", "HostStack", "Hypervisors", "Kubernetes", "KubernetesController", "Linux",
+            "Log", "Machines", "Names", "Netlink",
             "Neutron", "OpenStack", "Reachability", "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology",
             "Wire", hashTrees, nioCore,
         ], small),

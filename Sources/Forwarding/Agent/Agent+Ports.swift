@@ -78,7 +78,8 @@ extension Agent {
         let (names, topology) = translatingRouters
         let held = state.withPorts { ports in ports.pools.filter { !$0.blocks.isEmpty }.map(\.key) }
         let scarce = held.filter { key in
-            guard let router = names[key.zone], let blocks = Agent.blocks(of: key.address, topology.routers[router], in: topology)
+            guard let router = names[key.zone],
+                let blocks = Agent.blocks(of: key.address, topology.routers[router], in: topology)
             else { return false }
             return isScarce(PortBlock.pool(key.address, of: router), blocks)
         }

@@ -286,7 +286,9 @@ package final class Agent: Sendable {
             // Only a host with ports has packets to translate.
             findTranslatingRouters(&control, difference)
             let adopted = publish(&control, changed: tags)
-            if !difference.pools.isEmpty || !difference.routers.isEmpty || !difference.vips.isEmpty { collector?.requestReview() }
+            if !difference.pools.isEmpty || !difference.routers.isEmpty || !difference.vips.isEmpty {
+                collector?.requestReview()
+            }
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
                 addresses = control.fabric.addressesToAnnounce(since: old, difference)

@@ -73,7 +73,9 @@ extension HostPlan {
             append("outward", "\(to) ct status dnat masquerade")
             // Replies to the host's other addresses would leave by the server's own host.
             for own in attachment.routes.isEmpty ? [] : attachment.settings.addresses {
-                append("outward", "\(to) \(own.address.family.keyword) saddr != \(own.network) meta l4proto != 58 masquerade")
+                append(
+                    "outward",
+                    "\(to) \(own.address.family.keyword) saddr != \(own.network) meta l4proto != 58 masquerade")
             }
         }
         if !egresses.isEmpty {
@@ -217,7 +219,8 @@ extension HostPlan {
                         + "ct original zone 0 snat \(ip) to \(ip) saddr")
             }
         }
-        for family in Transit.families where !network.vips.isEmpty || network.forwards.contains(where: { $0.entry?.family == family }) {
+        for family in Transit.families
+        where !network.vips.isEmpty || network.forwards.contains(where: { $0.entry?.family == family }) {
             let (ip, local) = (family.keyword, EgressPolicy.hostOnly.filter { $0.family == family })
             append(
                 "outward",
@@ -256,7 +259,9 @@ extension HostPlan {
 
     private mutating func addForwards() {
         addVIPRules { "\(Self.setConnectionMark($0)) \(Self.setMark($0))" }
-        for chain in ["inward", "own_inward"] where network.rules.packets.chains["vips"] != nil { append(chain, "jump vips") }
+        for chain in ["inward", "own_inward"] where network.rules.packets.chains["vips"] != nil {
+            append(chain, "jump vips")
+        }
         defer { if network.rules.packets.chains["host_vips"] != nil { append("published", "jump host_vips") } }
         append("inward", "ip daddr 127.0.0.0/8 return", "fib daddr type local jump published")
         append("own_inward", "fib daddr type local jump published")

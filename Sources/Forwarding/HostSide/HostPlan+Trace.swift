@@ -50,7 +50,8 @@ extension HostPlan {
         if own.contains(key.ipSource) { return ("the source \(key.ipSource) is an address of the host", true) }
         let verdict = policy.verdict(from: router, to: destination, ipProtocol: key.ipProtocol, port: port)
         if case .refused(let reason) = verdict { return ("refused by the host: \(reason)", true) }
-        let forward = network.forward(to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
+        let forward = network.forward(
+            to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
         if own.contains(destination) || forward != nil {
             return (
                 forward.map { "published: on to \($0.target) port \($0.targetPort(of: port))" }

@@ -23,8 +23,10 @@ extension HostPlan {
 
     mutating func addVIPs() {
         let links = Dictionary(uniqueKeysWithValues: egresses.map { ($0.egress.router, $0) })
-        let own = Set(state.addresses.values.joined().map(\.address)).union(environment.nodeAddresses).union(desired.tunnelAddresses)
-        let reserved = environment.nodePorts + desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
+        let own = Set(state.addresses.values.joined().map(\.address)).union(environment.nodeAddresses).union(
+            desired.tunnelAddresses)
+        let reserved =
+            environment.nodePorts + desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
         var refused: [VIP] = []
         for vip in desired.vips.values where vip.isPublished(on: desired.host) {
             guard let (egress, link) = links[vip.routerPath] else { continue }
@@ -35,33 +37,46 @@ extension HostPlan {
                 refused.append(vip)
                 continue
             }
-            for address in vip.addresses where egress.families.contains(address.family) && (address.family == .ipv4 || state.hasIPv6) {
+            for address in vip.addresses
+            where egress.families.contains(address.family) && (address.family == .ipv4 || state.hasIPv6) {
                 guard let entry = desired.vipEntries.first(where: { $0.family == address.family }) else { continue }
-                network.vips[.init(address, ipProtocol: ipProtocol, port: vip.port)] = .init(entry, port: vip.entryPort, link: link)
+                network.vips[.init(address, ipProtocol: ipProtocol, port: vip.port)] = .init(
+                    entry, port: vip.entryPort, link: link)
             }
         }
         issues += refused.sorted { $0.path < $1.path }.map {
-            Issue(subject: "\($0.key)", cause: "\($0.transport) port \($0.port) of \($0.key) isn't published: the node itself uses it", remedy: "publish another")
+            Issue(
+                subject: "\($0.key)",
+                cause: "\($0.transport) port \($0.port) of \($0.key) isn't published: the node itself uses it",
+                remedy: "publish another")
         }
     }
 
     /// - Parameter marking: the statements that send a connection to an egress link.
     mutating func addVIPRules(marking: (UInt32) -> String) {
         let groups = Dictionary(grouping: network.vips) { frontend, target in
-            Group(isAtHostAddresses: frontend.address.isUnspecified, shard: target.port % Self.shards, mark: target.link.mark, entry: target.entry)
+            Group(
+                isAtHostAddresses: frontend.address.isUnspecified, shard: target.port % Self.shards,
+                mark: target.link.mark, entry: target.entry)
         }
         for (group, members) in groups.sorted(by: { $0.key < $1.key }) {
             let (family, isOwn) = (group.entry.family, group.isAtHostAddresses)
-            if network.rules.packets.chains[group.chain] == nil { append(isOwn ? "host_vips" : "vips", "jump \(group.chain)") }
+            if network.rules.packets.chains[group.chain] == nil {
+                append(isOwn ? "host_vips" : "vips", "jump \(group.chain)")
+            }
             let elements = members.map { frontend, target in
-                (key: (isOwn ? "" : "\(frontend.address) . ") + "\(frontend.ipProtocol) . \(frontend.port)", port: target.port)
+                (
+                    key: (isOwn ? "" : "\(frontend.address) . ") + "\(frontend.ipProtocol) . \(frontend.port)",
+                    port: target.port
+                )
             }.sorted { $0.key < $1.key }
             let key = (isOwn ? "" : "\(family.keyword) daddr . ") + "meta l4proto . th dport"
             append(
                 group.chain,
                 "meta nfproto \(family) meta l4proto \(set(PublishedPort.Transport.allCases.map(\.number))) "
                     + "\(key) \(set(elements.map(\.key))) \(marking(group.mark)) dnat \(family.keyword) to "
-                    + (family == .ipv4 ? "\(group.entry)" : "[\(group.entry)]") + " : \(key) map \(set(elements.map { "\($0.key) : \($0.port)" }))")
+                    + (family == .ipv4 ? "\(group.entry)" : "[\(group.entry)]")
+                    + " : \(key) map \(set(elements.map { "\($0.key) : \($0.port)" }))")
         }
     }
 }

@@ -60,11 +60,14 @@ package enum ObjectNames {
     /// A pod's UID as a port's `uuid`. That of a static pod is a hash without dashes.
     package static func uuid(ofPod uid: String) -> String {
         let own = uid.lowercased().filter { $0 != "-" }
-        let digits = Array(own.utf8.count == 32 && own.allSatisfy { $0.isASCII && $0.isHexDigit } ? own : digest(uid, bytes: 16))
+        let digits = Array(
+            own.utf8.count == 32 && own.allSatisfy { $0.isASCII && $0.isHexDigit } ? own : digest(uid, bytes: 16))
         return [0..<8, 8..<12, 12..<16, 16..<20, 20..<32].map { String(digits[$0]) }.joined(separator: "-")
     }
 
-    static func name(_ resource: ResourceName, _ suffix: String) -> String { fitted("\(resource.name).\(resource.namespace)_\(suffix)") }
+    static func name(_ resource: ResourceName, _ suffix: String) -> String {
+        fitted("\(resource.name).\(resource.namespace)_\(suffix)")
+    }
 
     static func fitted(_ name: String) -> String {
         isValidName(name) ? name : (isValidName(name.prefix(37)) ? name.prefix(37) : "x") + "__" + digest(name)
@@ -72,6 +75,7 @@ package enum ObjectNames {
 
     /// Cryptographic, because users of one namespace must not be able to choose the name of another's object.
     static func digest(_ text: String, bytes: Int = 12) -> String {
-        Cryptography.sha256(Array(text.utf8)).prefix(bytes).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        Cryptography.sha256(Array(text.utf8)).prefix(bytes).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+            .joined()
     }
 }

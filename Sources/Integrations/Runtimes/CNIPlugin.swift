@@ -138,7 +138,10 @@ struct CNIPlugin {
     private func podRequest(_ options: ContainerOptions, _ arguments: Value) throws -> InterfaceRequest {
         guard let namespace = arguments[at: "K8S_POD_NAMESPACE"].word, let name = arguments[at: "K8S_POD_NAME"].word,
             let uid = arguments[at: "K8S_POD_UID"].word
-        else { throw Failure(code: .environment, description: "CNI_ARGS lacks K8S_POD_NAMESPACE, K8S_POD_NAME or K8S_POD_UID") }
+        else {
+            throw Failure(
+                code: .environment, description: "CNI_ARGS lacks K8S_POD_NAMESPACE, K8S_POD_NAME or K8S_POD_UID")
+        }
         var options = options
         options.identify(container: uid, aliases: [])
         options.set("port", .string(ObjectNames.port(ofPod: ResourceName(namespace, name))))

@@ -35,7 +35,8 @@ struct ContainerLink {
         // The interface comes before the port, so that the port never looks left over.
         try RouteNetlink().addBoundVeth(veth.name, peer: interface, in: namespace)
         do {
-            let settings = try await request.uuid == nil ? node.connect(veth.name, request) : node.connectPod(veth.name, request)
+            let settings =
+                try await request.uuid == nil ? node.connect(veth.name, request) : node.connectPod(veth.name, request)
             if settings.addresses.isEmpty {
                 throw MachineError(.invalid, settings.port, "has no address", "give the port one")
             }

@@ -35,8 +35,12 @@ struct LocalNode {
 
     /// Waits until the Kubernetes controller has made the pod's port.
     func connectPod(_ interface: String, _ request: InterfaceRequest) async throws -> GuestSettings {
-        do { return try await connect(interface, request, seconds: 15, awaitsPort: true) } catch let refusal as APIRefusal where refusal.status == 404 {
-            throw MachineError(.notFound, request.port ?? "", "the pod has no port yet", "see the pod's Events, and selvage cluster status")
+        do { return try await connect(interface, request, seconds: 15, awaitsPort: true) } catch let refusal
+            as APIRefusal where refusal.status == 404
+        {
+            throw MachineError(
+                .notFound, request.port ?? "", "the pod has no port yet",
+                "see the pod's Events, and selvage cluster status")
         }
     }
 

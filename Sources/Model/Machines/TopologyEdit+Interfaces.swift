@@ -13,7 +13,8 @@ extension TopologyEdit {
         if let name = request.port {
             port = try topology.port(named: name)
             if let uuid = request.uuid, port.uuid != uuid {
-                throw MachineError(.notFound, name, "belongs to another workload of that name", "wait until its owner has replaced it")
+                throw MachineError(
+                    .notFound, name, "belongs to another workload of that name", "wait until its owner has replaced it")
             }
             if port.owner == KubernetesCluster.owner { try topology.checkGrants(of: port, at: place, request) }
             if port.endsWithInterface, request.keep != nil, port.binding != place {
@@ -151,13 +152,22 @@ extension Topology {
 
     /// A pod's port may be bound only by that pod, and within what an operator has granted its cluster.
     fileprivate func checkGrants(of port: Port, at place: HostInterface, _ request: InterfaceRequest) throws {
-        guard request.uuid != nil else { throw MachineError(.inUse, port.path, "belongs to a pod", "name another port") }
-        let tenant = port.path.device.tenant
-        guard let settings = kubernetesCluster(of: tenant)?.settings, settings.hosts.isEmpty || settings.hosts.contains(place.host) else {
-            throw MachineError(.invalid, place.host, "is no Kubernetes node of tenant \(tenant)", "add it to the tenant's kubernetes.hosts")
+        guard request.uuid != nil else {
+            throw MachineError(.inUse, port.path, "belongs to a pod", "name another port")
         }
-        for item in request.published.singlePorts where !settings.hostPorts.contains(where: { $0.contains(item.port) }) {
-            throw MachineError(.invalid, "hostPort \(item.port)", "isn't granted to tenant \(tenant)", "ask an operator to add it to kubernetes.hostPorts")
+        let tenant = port.path.device.tenant
+        guard let settings = kubernetesCluster(of: tenant)?.settings,
+            settings.hosts.isEmpty || settings.hosts.contains(place.host)
+        else {
+            throw MachineError(
+                .invalid, place.host, "is no Kubernetes node of tenant \(tenant)",
+                "add it to the tenant's kubernetes.hosts")
+        }
+        for item in request.published.singlePorts where !settings.hostPorts.contains(where: { $0.contains(item.port) })
+        {
+            throw MachineError(
+                .invalid, "hostPort \(item.port)", "isn't granted to tenant \(tenant)",
+                "ask an operator to add it to kubernetes.hostPorts")
         }
     }
 

@@ -115,7 +115,8 @@ package struct ManifestWriter {
     private func isWritten(_ key: ObjectKey) -> Bool {
         guard let manager = topology.manager(of: key) else { return true }
         // A cluster that Helm configures has no form in manifests.
-        return includesManaged && ![Topology.cluster, NeutronResource.owner].contains(manager) && key.kind != KubernetesCluster.kind
+        return includesManaged && ![Topology.cluster, NeutronResource.owner].contains(manager)
+            && key.kind != KubernetesCluster.kind
     }
 
     private func value(_ key: ObjectKey) -> Value? {

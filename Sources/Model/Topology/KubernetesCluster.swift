@@ -52,26 +52,43 @@ extension KubernetesCluster: TenantObject, OwnableObject {
 extension KubernetesCluster.Settings: Record {
     package static let blank = Self()
     package static let fields: [Field] = [
-        Field("kubeconfig", \.kubeconfig, .optional(.checked("an absolute path") { $0.hasPrefix("/") }), "File on each voter"),
-        Field("bridge", \.bridge, .name, "Bridge of the pods. Its router needs `outside: hosts`").mentioning(.name(kinds: ["bridge"])),
+        Field(
+            "kubeconfig", \.kubeconfig, .optional(.checked("an absolute path") { $0.hasPrefix("/") }),
+            "File on each voter"),
+        Field("bridge", \.bridge, .name, "Bridge of the pods. Its router needs `outside: hosts`").mentioning(
+            .name(kinds: ["bridge"])),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that are its nodes").usually("all"),
-        Field("serviceNetworks", \.serviceNetworks, Port.hostRouteList, "Networks of cluster IPs. Those hosts route them to the tenant").required(),
+        Field(
+            "serviceNetworks", \.serviceNetworks, Port.hostRouteList,
+            "Networks of cluster IPs. Those hosts route them to the tenant"
+        ).required(),
         Field("hostPorts", \.hostPorts, .set(.hostPorts), "Ports of those hosts that NodePorts and hostPorts may use"),
-        Field("externalAddresses", \.externalAddresses, .list(.addressOrNetwork), "Addresses that Services may have as external IPs"),
-        Field("loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Addresses that LoadBalancer Services get"),
-        Field("retired", \.isRetired, .flag, "Deletes all that was made for the cluster, also the ports of running pods"),
+        Field(
+            "externalAddresses", \.externalAddresses, .list(.addressOrNetwork),
+            "Addresses that Services may have as external IPs"),
+        Field(
+            "loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Addresses that LoadBalancer Services get"),
+        Field(
+            "retired", \.isRetired, .flag, "Deletes all that was made for the cluster, also the ports of running pods"),
     ]
 
     private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in
-        if let range = DHCPRange(text) { return range.first.family == range.last.family && range.count > 0 ? range : nil }
+        if let range = DHCPRange(text) {
+            return range.first.family == range.last.family && range.count > 0 ? range : nil
+        }
         let network = try Form<Prefix>.parseNetwork(text)
-        return DHCPRange(network.address, network.address.advanced(by: 1 << min(network.family.width - network.length, 24) - 1))
+        return DHCPRange(
+            network.address, network.address.advanced(by: 1 << min(network.family.width - network.length, 24) - 1))
     }
 }
 
 extension Topology {
-    package func kubernetesCluster(of tenant: String) -> KubernetesCluster? { self[KubernetesCluster(of: tenant).key]?.as() }
+    package func kubernetesCluster(of tenant: String) -> KubernetesCluster? {
+        self[KubernetesCluster(of: tenant).key]?.as()
+    }
 
     /// In order.
-    package var kubernetesClusters: [KubernetesCluster] { keys(of: KubernetesCluster.kind).sorted().compactMap { self[$0]?.as() } }
+    package var kubernetesClusters: [KubernetesCluster] {
+        keys(of: KubernetesCluster.kind).sorted().compactMap { self[$0]?.as() }
+    }
 }

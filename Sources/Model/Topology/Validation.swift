@@ -60,7 +60,9 @@ extension Topology {
             guard let owner = cluster.manager(of: key) else { continue }
             if self[key] != nil {
                 return [
-                    Problem(key.label, "belongs to \(owner)", remedy: "choose another name, or delete that \(key.kind.words) first")
+                    Problem(
+                        key.label, "belongs to \(owner)",
+                        remedy: "choose another name, or delete that \(key.kind.words) first")
                 ]
             }
             (whole[key], owners[key.label]) = (cluster[key], owner)
@@ -70,7 +72,9 @@ extension Topology {
             }
         }
         return whole.problems().compactMap { problem in
-            guard let owner = owners[problem.object] ?? owners[String(problem.object.prefix { $0 != " " })] else { return problem }
+            guard let owner = owners[problem.object] ?? owners[String(problem.object.prefix { $0 != " " })] else {
+                return problem
+            }
             return deletes
                 ? Problem(
                     problem.object, "belongs to \(owner) and stays, but \(problem.reason)", remedy: problem.remedy)
@@ -238,7 +242,9 @@ extension Topology {
                 remedy: "set owners only on bridges' ports that aren't linked")
         }
         if port.filters.egress != nil, port.kind == .router || port.peer != nil {
-            found.add(port.path, "has an egress chain, but no workload", remedy: "use inbound or outbound on links and routers")
+            found.add(
+                port.path, "has an egress chain, but no workload",
+                remedy: "use inbound or outbound on links and routers")
         }
         if port.guest != nil, port.owner == nil {
             found.add(

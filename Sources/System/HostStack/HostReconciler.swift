@@ -129,7 +129,8 @@ package struct HostReconciler: Sendable {
     /// A new egress link may have the number of another tenant's earlier one.
     private mutating func forgetConnections(ofNew pairs: [HostNetwork.Pair], _ state: HostState) {
         let egresses = pairs.compactMap { EgressID(interface: $0.name) }
-        guard let installed, installed.forwards != tracked?.forwards || installed.vips != tracked?.vips || !egresses.isEmpty,
+        guard let installed,
+            installed.forwards != tracked?.forwards || installed.vips != tracked?.vips || !egresses.isEmpty,
             installed != HostNetwork() || tracked != nil
         else {
             return

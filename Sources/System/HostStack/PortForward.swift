@@ -49,7 +49,9 @@ package struct VIPFrontend: Sendable, Hashable {
     package var ipProtocol: UInt8
     package var port: UInt16
 
-    package init(_ address: IPAddress, ipProtocol: UInt8, port: UInt16) { (self.address, self.ipProtocol, self.port) = (address, ipProtocol, port) }
+    package init(_ address: IPAddress, ipProtocol: UInt8, port: UInt16) {
+        (self.address, self.ipProtocol, self.port) = (address, ipProtocol, port)
+    }
 }
 
 /// Where a host sends the connections of a ``VIPFrontend``.
@@ -58,7 +60,9 @@ package struct VIPTarget: Sendable, Equatable {
     package var port: UInt16
     package var link: EgressID
 
-    package init(_ entry: IPAddress, port: UInt16, link: EgressID) { (self.entry, self.port, self.link) = (entry, port, link) }
+    package init(_ entry: IPAddress, port: UInt16, link: EgressID) {
+        (self.entry, self.port, self.link) = (entry, port, link)
+    }
 }
 
 extension HostNetwork {
@@ -68,13 +72,16 @@ extension HostNetwork {
     package func forward(to address: IPAddress, isOwn: Bool, ipProtocol: UInt8, port: UInt16) -> PortForward? {
         func vip(at frontend: IPAddress) -> PortForward? {
             guard let target = vips[VIPFrontend(frontend, ipProtocol: ipProtocol, port: port)] else { return nil }
-            var forward = PortForward(ipProtocol: ipProtocol, address: address, ports: port...port, target: target.entry, targetPort: target.port, mark: target.link.mark)
+            var forward = PortForward(
+                ipProtocol: ipProtocol, address: address, ports: port...port, target: target.entry,
+                targetPort: target.port, mark: target.link.mark)
             forward.link = target.link.interface
             return forward
         }
         if let exact = vip(at: address) { return exact }
         guard isOwn else { return nil }
-        return forwards.first { $0.takes(address, ipProtocol: ipProtocol, port: port) } ?? vip(at: Prefix.all(address.family).address)
+        return forwards.first { $0.takes(address, ipProtocol: ipProtocol, port: port) }
+            ?? vip(at: Prefix.all(address.family).address)
     }
 }
 
@@ -85,7 +92,9 @@ extension TrackedConnection {
         // A TCP connection with the host itself ends by itself.
         guard isOurs || original.ipProtocol != IPProtocol.tcp else { return false }
         let forward = original.destination.flatMap {
-            network.forward(to: $0, isOwn: isOurs || hostAddresses.contains($0), ipProtocol: original.ipProtocol, port: original.destinationPort)
+            network.forward(
+                to: $0, isOwn: isOurs || hostAddresses.contains($0), ipProtocol: original.ipProtocol,
+                port: original.destinationPort)
         }
         guard let forward else { return isOurs }
         // Connections from before an upgrade go straight to the target, too.

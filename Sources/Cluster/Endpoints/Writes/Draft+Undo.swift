@@ -30,7 +30,9 @@ extension Draft {
         else {
             throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
         }
-        if record.author.principal.isKubernetes { throw APIError.invalid(name, "was made for Kubernetes", "change the resource there") }
+        if record.author.principal.isKubernetes {
+            throw APIError.invalid(name, "was made for Kubernetes", "change the resource there")
+        }
         let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }.filter {
             part == nil || part == $0.part
         }

@@ -61,7 +61,8 @@ extension ChangeRecord {
         var caller = transaction.caller ?? "unknown"
         // Pods start and stop through the socket, and nodes collect their bindings.
         if changes.allSatisfy(\.isPodBinding), let tenant = changes.first?.key.tenant,
-            case let author = ChangeAuthor(stored: caller), author.principal.isNode || author.principal == .localOperator
+            case let author = ChangeAuthor(stored: caller),
+            author.principal.isNode || author.principal == .localOperator
         {
             caller = ChangeAuthor(.kubernetes(tenant: tenant), origin: author.origin).description
         }
@@ -163,5 +164,7 @@ package struct ChangeLog: Sendable {
 }
 
 extension ObjectChange {
-    fileprivate var isPodBinding: Bool { before?.as(Port.self)?.owner == KubernetesCluster.owner && after != nil && isOfMachine }
+    fileprivate var isPodBinding: Bool {
+        before?.as(Port.self)?.owner == KubernetesCluster.owner && after != nil && isOfMachine
+    }
 }

@@ -290,7 +290,9 @@ extension ClusterState {
         if key.kind == VIP.kind {
             object.assignedKey = before?.assignedKey ?? topology.vips.freeEntryPort(for: key.path).map { UInt32($0) }
             if object.assignedKey == 0 {
-                return .failed(.refused, [Problem(key, "the cluster has \(VIP.maxPublished) published VIPs", remedy: "delete some")])
+                return .failed(
+                    .refused,
+                    [Problem(key, "the cluster has \(VIP.maxPublished) published VIPs", remedy: "delete some")])
             }
         } else if object.assignedKey != nil {
             guard let assigned = before?.assignedKey ?? inheritedKey(of: object, &change) ?? takeTunnelKey() else {

@@ -21,7 +21,9 @@ extension ClusterState {
                         remedy: "use \(ClusterState.blocksOfPool) at most")
                 ])
         }
-        if let (path, _) = PortBlock.read(pool: pool), topology.routers[path]?.translates != true, topology.vips.count(of: path) == 0 {
+        if let (path, _) = PortBlock.read(pool: pool), topology.routers[path]?.translates != true,
+            topology.vips.count(of: path) == 0
+        {
             return .failed(
                 .notFound,
                 [

@@ -84,12 +84,18 @@ final class EndpointIndex: @unchecked Sendable {  // written in `init` only
         for page in pages {
             let own = page === pages.last ? rest : rest.prefix { $0 <= page.records[page.records.count - 1] }
             rest = rest.dropFirst(own.count)
-            if own.isEmpty { result.append(page) } else { result += Self.split(Self.merge(page.records, toggling: own)) }
+            if own.isEmpty {
+                result.append(page)
+            } else {
+                result += Self.split(Self.merge(page.records, toggling: own))
+            }
         }
         return EndpointIndex(result)
     }
 
-    private static func merge(_ old: UnsafeBufferPointer<EndpointRecord>, toggling changes: ArraySlice<EndpointRecord>) -> [EndpointRecord] {
+    private static func merge(_ old: UnsafeBufferPointer<EndpointRecord>, toggling changes: ArraySlice<EndpointRecord>)
+        -> [EndpointRecord]
+    {
         var (merged, start): ([EndpointRecord], Int) = ([], 0)
         for record in changes {
             let place = (start..<old.count).partitionPoint { old[$0] < record }

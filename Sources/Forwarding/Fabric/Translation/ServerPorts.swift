@@ -40,7 +40,9 @@ package struct ServerPorts {
         return (vip != nil, PortRange(max(own.range.first, range.first), min(own.range.last, range.last)))
     }
 
-    private func findInRanges(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (isMember: Bool, range: PortRange) {
+    private func findInRanges(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (
+        isMember: Bool, range: PortRange
+    ) {
         let service = Service(address: address, ipProtocol: ipProtocol)
         let index = (0..<count).partitionPoint { (items[$0].service, items[$0].ports.last) < (service, port) }
         let next = index < count && items[index].service == service ? items[index].ports : nil

@@ -90,7 +90,10 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     private let vips: RouterVIPs
 
     /// The same rules, after VIP objects changed, or some pools of the router's own list got other members.
-    init(_ program: TranslationProgram, vips: RouterVIPs? = nil, members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []) {
+    init(
+        _ program: TranslationProgram, vips: RouterVIPs? = nil,
+        members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []
+    ) {
         self.vips = vips ?? program.vips
         (destinationList, sourceList) = (program.destinationList, program.sourceList)
         (sets, arena, poolUses) = (program.sets, program.arena, program.poolUses)
@@ -187,7 +190,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             floatingCount: floating.count, returns: programs[0].view, redirected: servers.addresses.view,
             internalAddresses: servers.internalAddresses.view, answered: programs[1].view,
             serverPorts: servers.ports, targetPorts: servers.targetPorts,
-            publishes: publishes, router: .router(router.path), vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0)
+            publishes: publishes, router: .router(router.path),
+            vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0)
         view = viewArena.keep([made.adding(self.vips)])
         sets = programs
         self.arena = arena
@@ -197,7 +201,9 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
 extension TargetRecord {
     /// The target of a VIP object.
     package init(pool: Int32, at address: IPAddress, portOffset: UInt16) {
-        self.init(kind: .pool, hasPorts: true, rule: -1, first: address, count: 1, ports: PortRange(0, 0), base: -1, pool: pool, portOffset: portOffset)
+        self.init(
+            kind: .pool, hasPorts: true, rule: -1, first: address, count: 1, ports: PortRange(0, 0), base: -1,
+            pool: pool, portOffset: portOffset)
     }
 
     fileprivate init(_ target: TranslationTarget, _ kind: Kind, _ place: Int) {

@@ -27,7 +27,9 @@ package struct VIPTables: Sendable {
     private var free: [Int32] = []
 
     /// Returns the routers whose endpoints may have changed.
-    mutating func update(_ changed: Set<DevicePath>, from old: Topology, to new: Topology, poolIndex: (DevicePath) -> Int32) -> Set<DevicePath> {
+    mutating func update(
+        _ changed: Set<DevicePath>, from old: Topology, to new: Topology, poolIndex: (DevicePath) -> Int32
+    ) -> Set<DevicePath> {
         var toggled: [DevicePath: (frontends: Set<EndpointRecord>, servers: Set<EndpointRecord>)] = [:]
         func toggle(_ vip: VIP, _ index: Int32, in topology: Topology) {
             toggled[vip.routerPath, default: ([], [])].frontends.formSymmetricDifference(vip.frontends(index))
@@ -39,7 +41,9 @@ package struct VIPTables: Sendable {
                 if let index = indexOfPath.removeValue(forKey: path) { free.append(index) }
                 continue
             }
-            let record = VIPRecord(path: path, port: vip.port, pool: poolIndex(vip.poolPath), externalPool: poolIndex(vip.externalPoolPath), clients: vip.clients)
+            let record = VIPRecord(
+                path: path, port: vip.port, pool: poolIndex(vip.poolPath),
+                externalPool: poolIndex(vip.externalPoolPath), clients: vip.clients)
             let index = indexOfPath[path] ?? free.popLast() ?? Int32(records.count)
             if Int(index) == records.count { records.append(record) } else { records[Int(index)] = record }
             indexOfPath[path] = index
@@ -47,7 +51,9 @@ package struct VIPTables: Sendable {
         }
         for (router, changes) in toggled {
             let before = ofRouter[router] ?? RouterVIPs()
-            let after = RouterVIPs(frontends: before.frontends.toggling(changes.frontends), servers: before.servers.toggling(changes.servers))
+            let after = RouterVIPs(
+                frontends: before.frontends.toggling(changes.frontends),
+                servers: before.servers.toggling(changes.servers))
             ofRouter[router] = after.frontends.view.isEmpty ? nil : after
         }
         return Set(toggled.keys)
@@ -58,13 +64,15 @@ extension VIP {
     fileprivate func frontends(_ index: Int32 = -1) -> Set<EndpointRecord> {
         let own = addresses.filter { !$0.isUnspecified }.map { ($0, port) }
         let entries = isPublished ? addresses.map { (Prefix.all($0.family).address, entryPort) } : []
-        return Set((own + entries).map { EndpointRecord(address: $0, ipProtocol: transport.number, port: $1, vip: index) })
+        return Set(
+            (own + entries).map { EndpointRecord(address: $0, ipProtocol: transport.number, port: $1, vip: index) })
     }
 
     fileprivate func servers(_ index: Int32 = -1, in topology: Topology) -> Set<EndpointRecord> {
-        Set(poolPaths.flatMap { topology.pools[$0]?.members ?? [] }.map {
-            EndpointRecord(address: $0.address, ipProtocol: transport.number, port: $0.port ?? port, vip: index)
-        })
+        Set(
+            poolPaths.flatMap { topology.pools[$0]?.members ?? [] }.map {
+                EndpointRecord(address: $0.address, ipProtocol: transport.number, port: $0.port ?? port, vip: index)
+            })
     }
 }
 
@@ -102,7 +110,8 @@ extension Tag {
     /// ``member(_:of:)``, and so do the prefixes of each length, which is a multiple of 8.
     package static func endpoints(near address: IPAddress, bits: Int, router: Tag) -> Tag {
         let lastByte = bits == 0 ? 0 : UInt64(address.byte(at: bits / 8 - 1))
-        return Tag(bits: mix(router.bits ^ lastByte ^ UInt64(bits + address.family.width * 2) << 8, 0x71b5_e700_9e37_79b9))
+        return Tag(
+            bits: mix(router.bits ^ lastByte ^ UInt64(bits + address.family.width * 2) << 8, 0x71b5_e700_9e37_79b9))
     }
 
     package static func entryPort(_ port: UInt16, router: Tag) -> Tag {

@@ -274,7 +274,9 @@ extension Simulator {
             guard ingressPort >= 0, place.outPort >= 0 else { return extra.whenAbsent }
             let (sender, receiver) = (portRecords[Int(ingressPort)], portRecords[Int(place.outPort)])
             depend(on: receiver.tag)
-            let isSame = extra.kind == .samePort ? ingressPort == place.outPort : sender.host >= 0 && sender.host == receiver.host
+            let isSame =
+                extra.kind == .samePort
+                ? ingressPort == place.outPort : sender.host >= 0 && sender.host == receiver.host
             return isSame != extra.isInverted
         case .traversed:
             var found = false

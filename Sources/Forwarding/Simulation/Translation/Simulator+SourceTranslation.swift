@@ -100,7 +100,9 @@ extension Simulator {
                     original, tuple, source: tuple.source, port: port, "as client and server are neighbors", place)
             }
             request = masquerade(tuple, .translation, place, toward: next)
-        } else if portRecords[Int(place.outPort)].isOutside, ingressPort >= 0, portRecords[Int(ingressPort)].isHostAttachment {
+        } else if portRecords[Int(place.outPort)].isOutside, ingressPort >= 0,
+            portRecords[Int(ingressPort)].isHostAttachment
+        {
             // The host would drop a packet that comes back with its own address as the source.
             request = masquerade(tuple, .translation, place, toward: next)
         } else if published?.needsSourceNAT == true, Transit.isEntry(original.destination) {

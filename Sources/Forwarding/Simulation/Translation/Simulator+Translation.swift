@@ -85,7 +85,10 @@ extension Simulator {
         switch view.pointee.vips.isEmpty ? .none : findVIP(view, place) {
         case .refused: return false
         case .pool(let pool): target = pool
-        case .none: if case .translate(let index) = run(view.pointee.destinationChain, place, 0) { target = view.pointee.targets[Int(index)] }
+        case .none:
+            if case .translate(let index) = run(view.pointee.destinationChain, place, 0) {
+                target = view.pointee.targets[Int(index)]
+            }
         }
         guard let target else {
             if mayReturn, assumed != nil { return obstruct(.sourceNAT) }

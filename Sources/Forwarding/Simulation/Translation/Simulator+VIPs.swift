@@ -28,7 +28,11 @@ extension Simulator {
         let (index, range) = view.pointee.vips.find(address, key.destinationPort, key.ipProtocol)
         guard readPort(key.destinationPort, isSource: false, in: range), let index else { return .none }
         let vip = fabric.tables.policy.vips.records[Int(index)]
-        if isTracing { noteDevice("vip", vip.path, "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isEntry ? ", published" : "")) }
+        if isTracing {
+            noteDevice(
+                "vip", vip.path,
+                "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isEntry ? ", published" : ""))
+        }
         guard vip.clients.isEmpty || vip.clients.contains(where: { readSource(in: $0) }) else {
             if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't among its clients") }
             drop(.filtered, at: place.inPort)
@@ -46,12 +50,15 @@ extension Simulator {
         let address = isSource ? key.ipSource : key.ipDestination
         let (isMember, bits) = view.pointee.redirected.holds(address)
         includeAddress(isSource: isSource, prefix: isMember ? 128 : rounded(bits, address.family.width))
-        return !view.pointee.vips.isEmpty && readAddress(isSource: isSource, in: view.pointee.serverPorts.ofVIPs, of: view.pointee.router) || isMember
+        return !view.pointee.vips.isEmpty
+            && readAddress(isSource: isSource, in: view.pointee.serverPorts.ofVIPs, of: view.pointee.router) || isMember
     }
 
     /// Call this before reading the ports of a server that ``readServer(isSource:_:)`` hasn't seen.
     mutating func depend(onServer address: IPAddress, _ view: UnsafePointer<TranslationView>) {
-        if !view.pointee.vips.isEmpty { depend(on: .endpoints(near: address, bits: address.family.width, router: view.pointee.router)) }
+        if !view.pointee.vips.isEmpty {
+            depend(on: .endpoints(near: address, bits: address.family.width, router: view.pointee.router))
+        }
     }
 
     @inline(never)
@@ -66,7 +73,11 @@ extension Simulator {
 
     @inline(__always)
     private mutating func includeAddress(isSource: Bool, prefix: Int) {
-        if isSource { verdict.mask.includeSource(prefix: prefix) } else { verdict.mask.includeDestination(prefix: prefix) }
+        if isSource {
+            verdict.mask.includeSource(prefix: prefix)
+        } else {
+            verdict.mask.includeDestination(prefix: prefix)
+        }
     }
 
     private mutating func readSource(in network: Prefix) -> Bool {

@@ -97,7 +97,8 @@ extension PoolMember: Record {
         Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
         Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
         Field("host", \.host, .optional(.name), "Its host, for `locality`").usually("that of its port").since(14),
-        Field("leaving", \.isLeaving, .flag, "It serves, but doesn't count for a VIP's `announce` and `healthPort`").since(14),
+        Field("leaving", \.isLeaving, .flag, "It serves, but doesn't count for a VIP's `announce` and `healthPort`")
+            .since(14),
     ]
 
     package var caption: String? { name }

@@ -50,33 +50,44 @@ package struct VIP: Sendable, Equatable {
 
     /// The VIP as hosts publish it.
     package var publishedPorts: [PublishedPort] {
-        isPublished ? addresses.map { PublishedPort(transport, address: $0, ports: PortRange(port, port), target: entryPort) } : []
+        isPublished
+            ? addresses.map { PublishedPort(transport, address: $0, ports: PortRange(port, port), target: entryPort) }
+            : []
     }
 }
 
 extension VIP: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 17, "vip", since: 14, table: .init(\.vips))
     package static let columns = [
-        Column("router"), Column("addresses", most: 4), Column("protocol"), Column("port"), Column("pool"), Column("publish"),
+        Column("router"), Column("addresses", most: 4), Column("protocol"), Column("port"), Column("pool"),
+        Column("publish"),
     ]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
         Field("router", \.router, .name, "Router that forwards it").required().naming("router"),
-        Field("address", \.addresses, .list(.address).nonEmpty, "Up to 32. With `publish`, 0.0.0.0 and :: are the hosts' own addresses")
-            .inAPI("addresses").required(),
+        Field(
+            "address", \.addresses, .list(.address).nonEmpty,
+            "Up to 32. With `publish`, 0.0.0.0 and :: are the hosts' own addresses"
+        )
+        .inAPI("addresses").required(),
         Field("protocol", \.transport, .choice, "IP protocol").always(),
         Field("port", \.port, .number(1...65_535), "Port that clients use").required(),
         Field("pool", \.pool, .name, "Pool of the tenant").required().mentioning(.name(kinds: ["pool"])),
-        Field("clients", \.clients, .list(.addressOrNetwork).nonEmpty, "Networks that may connect; 256 at most").usually("all"),
+        Field("clients", \.clients, .list(.addressOrNetwork).nonEmpty, "Networks that may connect; 256 at most")
+            .usually("all"),
         Field("publish", \.isPublished, .flag, "Hosts accept it from their own networks").changed(by: .operatorsSet),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that publish it").usually("all").needs("publish"),
         Field("externalPool", \.externalPool, .optional(.name), "Pool for clients outside the publishing host")
             .usually("`pool`").needs("publish").mentioning(.name(kinds: ["pool"])),
         Field("announce", \.isAnnounced, .flag, "Hosts attract its traffic, on their LAN or by the router's `hostBgp`")
             .needs("publish").changed(by: .operatorsSet),
-        Field("healthPort", \.healthPort, .optional(.number(1...65_535)), "HTTP port at which each host reports whether it has members")
-            .needs("publish").changed(by: .operatorsSet),
-        Field("entryPort", \.entryPort, .number(0...65_535), "Its port between hosts and router. Not read").only(in: .api),
+        Field(
+            "healthPort", \.healthPort, .optional(.number(1...65_535)),
+            "HTTP port at which each host reports whether it has members"
+        )
+        .needs("publish").changed(by: .operatorsSet),
+        Field("entryPort", \.entryPort, .number(0...65_535), "Its port between hosts and router. Not read").only(
+            in: .api),
     ]
 
     package var assignedKey: UInt32? {
@@ -89,7 +100,10 @@ extension VIP: TenantObject, OwnableObject {
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 
     package func reservedChange(from old: VIP?) -> String? {
-        let isSame = (old?.addresses, old?.transport, old?.port, old?.hosts, old?.router) == (addresses, transport, port, hosts, router)
+        let isSame =
+            (old?.addresses, old?.transport, old?.port, old?.hosts, old?.router) == (
+                addresses, transport, port, hosts, router
+            )
         return isPublished && !isSame ? "what hosts publish" : nil
     }
 }
@@ -102,11 +116,14 @@ package struct HostBGP: Record {
     package static let blank = HostBGP()
     package static let fields: [Field] = [
         Field("as", \.system, .system, "The hosts' autonomous system").required(),
-        Field("peers", \.peers, .records().nonEmpty, "Routers next to the hosts; 64 at most").labeled("peer").required(),
+        Field("peers", \.peers, .records().nonEmpty, "Routers next to the hosts; 64 at most").labeled("peer")
+            .required(),
     ]
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
-        if peers.count > Uplink.mostPeers { throw Mistake("has \(peers.count) peers", "use \(Uplink.mostPeers) at most") }
+        if peers.count > Uplink.mostPeers {
+            throw Mistake("has \(peers.count) peers", "use \(Uplink.mostPeers) at most")
+        }
         if Set(peers.map(\.address)).count < peers.count { throw Mistake("has a peer twice", "leave one of them out") }
         for peer in peers {
             for (reason, remedy) in peer.problems { throw Mistake("peer \(peer.address) \(reason)", remedy) }

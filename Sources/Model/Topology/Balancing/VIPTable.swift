@@ -76,14 +76,17 @@ package struct VIPTable: IndexedTable {
 
     /// In order. Reads all VIPs of the tenant.
     package func of(_ router: DevicePath) -> [VIP] {
-        count(of: router) == 0 ? [] : values(of: router.tenant).filter { $0.router == router.name }.sorted { $0.path < $1.path }
+        count(of: router) == 0
+            ? [] : values(of: router.tenant).filter { $0.router == router.name }.sorted { $0.path < $1.path }
     }
 
     /// The first other VIP that has an address and the port of one in the table, in the same router or on the same host.
     func rival(of vip: VIP) -> VIP? {
         func competes(_ other: VIP) -> Bool {
             guard other.port == vip.port, other.transport == vip.transport, other.path != vip.path else { return false }
-            let sharesHost = vip.isPublished && other.isPublished && (vip.hosts.isEmpty || vip.hosts.contains(where: other.isPublished(on:)))
+            let sharesHost =
+                vip.isPublished && other.isPublished
+                && (vip.hosts.isEmpty || vip.hosts.contains(where: other.isPublished(on:)))
             return other.addresses.contains {
                 vip.addresses.contains($0) && (sharesHost || other.routerPath == vip.routerPath && !$0.isUnspecified)
             }

@@ -9,11 +9,14 @@ extension Topology {
         for pool in vip.poolPaths {
             if pools[pool] == nil { problem("pool \(pool.name) does not exist", "add it to tenant \(pool.tenant)") }
             if vips.count(using: pool) > Self.maxVIPsPerPool {
-                problem("pool \(pool.name) has more than \(Self.maxVIPsPerPool) VIPs", "use a port range in the router's vips")
+                problem(
+                    "pool \(pool.name) has more than \(Self.maxVIPsPerPool) VIPs",
+                    "use a port range in the router's vips")
             }
         }
         guard vip.addresses.count <= VIP.maxAddresses, vip.clients.count <= VIP.maxClients else {
-            return problem("has more than \(VIP.maxAddresses) addresses or \(VIP.maxClients) client networks", "use fewer")
+            return problem(
+                "has more than \(VIP.maxAddresses) addresses or \(VIP.maxClients) client networks", "use fewer")
         }
         if Set(vip.addresses).count < vip.addresses.count { problem("has an address twice", "leave one out") }
         if vips.count(of: vip.routerPath) > VIP.maxPerRouter {
@@ -24,12 +27,16 @@ extension Topology {
             if !isHost(address) || Transit.contains(Prefix(address)) {
                 problem("\(address) can't be a VIP", "use a unicast address outside \(Transit.network(address.family))")
             } else if let network = networks.filter({ $0.contains(address) }).min() {
-                problem("\(address) is in the router's own network \(network)", "use another address, or the router's vips list, which answers ARP")
+                problem(
+                    "\(address) is in the router's own network \(network)",
+                    "use another address, or the router's vips list, which answers ARP")
             }
         }
         if let rival = vips.rival(of: vip) {
-            let name = rival.path.tenant == vip.path.tenant ? rival.ownership.origin ?? "\(rival.key)" : "another tenant"
-            problem("\(vip.transport) port \(vip.port) of its address belongs to \(name)", "use another address or port")
+            let name =
+                rival.path.tenant == vip.path.tenant ? rival.ownership.origin ?? "\(rival.key)" : "another tenant"
+            problem(
+                "\(vip.transport) port \(vip.port) of its address belongs to \(name)", "use another address or port")
         }
         guard vip.isPublished else { return }
         if routers[vip.routerPath]?.outside == Outside.none {
@@ -50,7 +57,9 @@ extension Topology {
     func vips(affectedBy change: TopologyDifference) -> [VIP] {
         var found = change.pools.filter { pools[$0] == nil }.flatMap(vips.using)
         for router in change.routers.union(change.ports.lazy.map(\.device)) { found += vips.of(router) }
-        if change.routers.contains(where: { routers[$0]?.publications.isEmpty == false }) { found += vips.published.values }
+        if change.routers.contains(where: { routers[$0]?.publications.isEmpty == false }) {
+            found += vips.published.values
+        }
         return found
     }
 }

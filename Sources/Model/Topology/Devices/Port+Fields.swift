@@ -66,7 +66,8 @@ extension Port: OwnableObject {
         )
         .naming("chain"),
         Field(
-            "egress", .optional(.name), "Bridges: chain for the workload's requests, after all NAT", get: \.filters.egress,
+            "egress", .optional(.name), "Bridges: chain for the workload's requests, after all NAT",
+            get: \.filters.egress,
             set: { $0.filters.egress = $1 }
         )
         .only(if: \.isOfBridge).naming("chain").since(14),
@@ -213,7 +214,8 @@ extension Port: OwnableObject {
     package var key: ObjectKey { .port(path) }
     package var manager: String? {
         if isMonitor { return Topology.cluster }
-        return Ownership.impliedOwner(of: path.device.tenant) ?? Ownership.impliedOwner(of: peer?.device.tenant) ?? owner
+        return Ownership.impliedOwner(of: path.device.tenant) ?? Ownership.impliedOwner(of: peer?.device.tenant)
+            ?? owner
     }
     package var assignedKey: UInt32? {
         get { tunnelKey }

@@ -78,7 +78,9 @@ package enum Principal: Sendable, Equatable, CustomStringConvertible {
 
     package init(_ text: String) {
         let name = String(text.drop { $0 != " " }.dropFirst())
-        let candidates: [Principal] = [.node(name), .key(name), .certificate(name), .cluster, .localOperator, .kubernetes(tenant: name)]
+        let candidates: [Principal] = [
+            .node(name), .key(name), .certificate(name), .cluster, .localOperator, .kubernetes(tenant: name),
+        ]
         self = candidates.first { $0.description == text } ?? .other(text)
     }
 

@@ -13,7 +13,9 @@ package struct Ownership: Sendable, Hashable {
     package init(owner: String? = nil, origin: String? = nil) { (self.owner, self.origin) = (owner, origin) }
 
     /// The owner of a tenant's objects that were stored before ``format``.
-    static func impliedOwner(of tenant: String?) -> String? { tenant == NeutronResource.tenant ? NeutronResource.owner : nil }
+    static func impliedOwner(of tenant: String?) -> String? {
+        tenant == NeutronResource.tenant ? NeutronResource.owner : nil
+    }
 }
 
 /// An object that a program may own.
@@ -22,8 +24,11 @@ package protocol OwnableObject: ObjectType {}
 extension OwnableObject {
     static var ownershipFields: [Field] {
         [
-            Field("owner", .optional(.name), "Program that manages it. Stays until set to `none`", get: { $0.ownership.owner }, set: { $0.ownership.owner = $1 })
-                .changed(by: .operators).only(in: .api).since(Ownership.format), originField,
+            Field(
+                "owner", .optional(.name), "Program that manages it. Stays until set to `none`",
+                get: { $0.ownership.owner }, set: { $0.ownership.owner = $1 }
+            )
+            .changed(by: .operators).only(in: .api).since(Ownership.format), originField,
         ]
     }
 
@@ -31,8 +36,11 @@ extension OwnableObject {
         let form = Form<String>.checked("up to 400 printable ASCII characters without spaces") {
             (1...400).contains($0.utf8.count) && $0.utf8.allSatisfy { (0x21...0x7e).contains($0) }
         }
-        return Field("origin", .optional(form), "What its owner made it for", get: { $0.ownership.origin }, set: { $0.ownership.origin = $1 })
-            .changed(by: .operators).only(in: .api).since(Ownership.format)
+        return Field(
+            "origin", .optional(form), "What its owner made it for", get: { $0.ownership.origin },
+            set: { $0.ownership.origin = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(Ownership.format)
     }
 }
 

@@ -16,7 +16,10 @@ extension Condition: Record, CustomStringConvertible {
             "ingressPortGroup", \.ingressPortGroup, .name, "Group of the port where it entered the virtual network",
             portGroup),
         both("traversed", \.traversed, .name, "Bridge or router that it went through", .path),
-        [Field("sender", \.sender, .optional(.choice), "Where it entered the virtual network, relative to `outPort`").since(14)],
+        [
+            Field("sender", \.sender, .optional(.choice), "Where it entered the virtual network, relative to `outPort`")
+                .since(14)
+        ],
         both("etherType", \.etherType, etherTypes, "EtherType behind VLAN tags"),
         both("sourceMac", \.sourceMAC, macs, "Source MAC"),
         both("destinationMac", \.destinationMAC, macs, "Destination MAC"),

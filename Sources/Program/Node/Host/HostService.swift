@@ -71,7 +71,8 @@ final class HostService: NodeService {
 
     var controllers: [Controller] {
         [
-            Controller("host-network", on: [Self.awaited, .publishedVIPsChanged], every: .seconds(1), thread: worker) { [self] _ in reconcile()
+            Controller("host-network", on: [Self.awaited, .publishedVIPsChanged], every: .seconds(1), thread: worker) {
+                [self] _ in reconcile()
             }.with(initialDelay: .seconds(1)),
             Controller("host-probes", every: .seconds(1), thread: worker) { [self] pass in
                 if !verify() { pass.cooldown = .fixed(.seconds(3)) }
