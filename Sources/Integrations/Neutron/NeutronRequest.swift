@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import Machines
+import Topology
 
 /// A request to OpenStack's Networking API v2.0. Answering it is pure, apart from new ids.
 package struct NeutronRequest: Sendable {
