@@ -37,6 +37,8 @@ package struct NodeConfiguration: Sendable {
     package var snapshotPeriod = Duration.seconds(3600)
     /// The refusal that made the node start again, if it did.
     package var outdatedStart: OutdatedStart?
+    /// The URL of the API server, if the node runs as a pod of the Helm chart.
+    package var kubernetesAPIServer: String?
 
     /// Directory for the files of uplinks' routing daemons. They needn't outlive a boot, and must not depend on the data disk.
     var uplinkFiles: String { socket + ".uplinks" }

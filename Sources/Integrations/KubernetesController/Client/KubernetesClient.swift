@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+import Client
+import Fields
+import Linux
+import Synchronization
+import TLS
+
+/// A failed request to Kubernetes' API server.
+package struct KubernetesError: Error, Sendable, Equatable, CustomStringConvertible {
+    /// The HTTP status; 0 without a response.
+    package let status: Int
+    package let description: String
+
+    package init(_ description: String, status: Int = 0) { (self.description, self.status) = (description, status) }
+}
+
+/// A client of Kubernetes' API server. It reads its credentials for each request, because they rotate.
+package struct KubernetesClient: Sendable {
+    /// Kubernetes mounts the credentials of a pod's service account here.
+    package static let serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount"
+    static let bodyBytes = 32 << 20
+    private static let fileThread = Result { try SerialThread("sel-kubeconfig") }
+
+    private final class ContextCache: Sendable {
+        let latest = Mutex<(pem: [String], context: TLSContext)?>(nil)
+    }
+
+    private let load: @Sendable () throws -> Kubeconfig
+    private let cache = ContextCache()
+
+    package init(kubeconfig path: String) throws {
+        load = { try Kubeconfig(Kubeconfig.Source.file(path).read(), path: path) }
+        _ = try connection(timeoutSeconds: 1)
+    }
+
+    /// Uses the service account of the pod that this process runs in.
+    package init(inCluster apiServer: String) throws {
+        var config = try Kubeconfig(server: apiServer, authority: .file(Self.serviceAccount + "/ca.crt"))
+        config.token = .file(Self.serviceAccount + "/token")
+        load = { [config] in config }
+    }
+
+    /// - Parameter path: may end with a query.
+    /// - Throws: ``KubernetesError``, or `CancellationError`.
+    @discardableResult
+    package func send(_ method: String, _ path: String, body: Value? = nil, type: String = "application/json")
+        async throws -> Value
+    {
+        try await request(method, path, body: body, type: type) {
+            try Self.parse(await $0.collect(maxBytes: Self.bodyBytes).body)
+        }
+    }
+
+    /// Returns `nil` if the object doesn't exist.
+    package func find(_ path: String) async throws -> Value? {
+        do { return try await send("GET", path) } catch let error as KubernetesError where error.status == 404 {
+            return nil
+        }
+    }
+
+    static func parse(_ bytes: [UInt8]) throws -> Value { try Value(json: bytes) }
+
+    func request<Output>(
+        _ method: String, _ path: String, body: Value? = nil, type: String = "application/json",
+        timeoutSeconds: Int64 = 15, read: (StreamingResponse) async throws -> Output
+    ) async throws -> Output {
+        let request = "\(method) \(path.prefix { $0 != "?" })"
+        do {
+            let (client, prefix) = try await Self.fileThread.get().run {
+                try connection(timeoutSeconds: timeoutSeconds)
+            }
+            let response = try await client.stream(
+                method, prefix + path, headers: [("Accept", "application/json")], body: body?.json ?? [], type: type)
+            if (200..<300).contains(response.status) { return try await read(response) }
+            let message = try? await Value(json: response.collect(maxBytes: 1 << 16).body)["message"]?.text
+            throw KubernetesError(
+                "\(request): status \(response.status)" + (message.map { ": \($0.prefix(500))" } ?? ""),
+                status: response.status)
+        } catch {
+            try Task.checkCancellation()
+            throw error as? KubernetesError
+                ?? KubernetesError(
+                    "\(request): " + "\(error)".prefix { $0 != "\n" }.replacing("the node", with: "the API server"))
+        }
+    }
+
+    private func connection(timeoutSeconds: Int64) throws -> (client: APIClient, pathPrefix: String) {
+        let config = try load()
+        let pem = try [config.authority, config.certificate, config.key].compactMap { try $0?.read() }
+        let context = try cache.latest.withLock { latest in
+            if let latest, latest.pem == pem { return latest.context }
+            let context = try TLSContext(
+                identity: pem.count == 3 ? (Certificate(pem: pem[1]), PrivateKey(pem: pem[2])) : nil,
+                authorities: Certificate.all(pem: pem[0]), verification: .required, oldest: .tls12)
+            latest = (pem, context)
+            return context
+        }
+        let client = APIClient(
+            .tls(host: config.host, port: config.port, context, name: config.serverName ?? config.host),
+            key: try config.token?.read().filter { !$0.isWhitespace }, timeoutSeconds: timeoutSeconds)
+        return (client, config.pathPrefix)
+    }
+}
