@@ -180,7 +180,8 @@ let integrationsLayer: [Target] = [
     target(
         "Integrations/KubernetesController",
         [
-            "Client", "Controllers", "Endpoints", "Fields", "Kubernetes", "Linux", "Log", "Machines", "Manifest",
+            "Answers", "Client", "Controllers", "Endpoints", "Fields", "Kubernetes", "Linux", "Log", "Machines",
+            "Manifest",
             "Store", "TLS", "Topology", "Wire", nioCore,
         ], small),
     target(

@@ -12,6 +12,7 @@ import Gateway
 import Glibc
 import HostSide
 import HostStack
+import KubernetesController
 import Linux
 import Names
 import Netlink
@@ -127,6 +128,7 @@ package final class Node: Sendable {
             EncryptionRolloutController(replica: replica, obstacles: encryption.obstacles),
             ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
             ExposedSecretsController(replica: replica),
+            KubernetesReconciler(replica: replica, runtime: runtime, apiServer: configuration.kubernetesAPIServer),
             LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
             MemoryController(hostThread: hostThread),
             MigrationController(name: name, replica: replica, workloads: agent.machines),
@@ -208,3 +210,7 @@ package final class Node: Sendable {
 }
 
 extension NameForwarder: NodeService {}
+
+extension KubernetesReconciler: NodeService {
+    var controllers: [Controller] { [controller(topologyChanged: .topologyChanged)] }
+}

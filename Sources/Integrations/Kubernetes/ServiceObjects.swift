@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+import Machines
+import Topology
+import Wire
+
+/// The pools and VIPs of one Service.
+struct ServiceObjects {
+    /// What a translation reads besides the Service.
+    struct Context {
+        var settings: KubernetesCluster.Settings
+        var router: DevicePath
+        var slices: [EndpointSlice]
+        /// `nil` if Selvage doesn't assign the Service's load balancer addresses.
+        var assigned: [IPAddress]?
+        var currentPools: PoolTable
+        /// The hosts of running pods, by address.
+        var podHosts: [IPAddress: String]
+    }
+
+    private let name: ResourceName
+    private let service: Service
+    private let context: Context
+    private(set) var pools: [Pool] = []
+    private(set) var vips: [VIP] = []
+    private(set) var problems: Set<String> = []
+
+    /// Keeps a Service within one transaction.
+    static let maxPorts = 1024
+    static let maxMembers = 32_768
+
+    init(_ name: ResourceName, _ service: Service, _ context: Context) {
+        (self.name, self.service, self.context) = (name, service, context)
+        let external = granted(service.externalIPs)
+        let balanced = context.assigned ?? granted(service.loadBalancer?.addresses ?? [])
+        var healthPort = service.loadBalancer?.healthPort.flatMap { granted(port: $0) }
+        if service.ports.count > Self.maxPorts {
+            problems.insert("only the first \(Self.maxPorts) ports are forwarded")
+        }
+        for item in service.ports.prefix(Self.maxPorts) {
+            let nodePort = item.nodePort.flatMap { granted(port: $0) }
+            // With an address in both lists, the load balancer's source ranges apply.
+            let others = external.filter { !balanced.contains($0) }
+            let isExposed = nodePort != nil || !others.isEmpty || !balanced.isEmpty
+            let all = !service.isInternalLocal || isExposed ? addPool(item.port, isLocal: false) : ""
+            let local =
+                service.isInternalLocal || isExposed && service.isExternalLocal ? addPool(item.port, isLocal: true) : ""
+
+            var vip = VIP(path: path(item.port, ""))
+            (vip.router, vip.ownership) = (context.router.name, Ownership(Origin(.service, name)))
+            (vip.addresses, vip.transport, vip.port) = (service.clusterIPs, item.port.transport, item.port.number)
+            vip.pool = service.isInternalLocal ? local : all
+            vips.append(vip)
+
+            (vip.isPublished, vip.hosts) = (true, context.settings.hosts)
+            (vip.pool, vip.externalPool) = (all, service.isExternalLocal ? local : nil)
+            func publish(_ suffix: String, _ addresses: [IPAddress], port: UInt16?) {
+                guard let port, !addresses.isEmpty else { return }
+                (vip.path, vip.addresses, vip.port, vip.healthPort) = (
+                    path(item.port, suffix), addresses, port, healthPort.take()
+                )
+                vips.append(vip)
+            }
+            publish("_node", service.families.map { Prefix.all($0).address }, port: nodePort)
+            publish("_external", others, port: item.port.number)
+            guard let balancer = service.loadBalancer else { continue }
+            guard let ranges = balancer.sourceRanges else {
+                problems.insert("loadBalancerSourceRanges has an invalid network, so the load balancer is closed")
+                continue
+            }
+            (vip.clients, vip.isAnnounced) = (ranges, context.assigned != nil)
+            publish("_lb", balanced, port: item.port.number)
+        }
+    }
+
+    private func path(_ port: NamedPort, _ suffix: String) -> DevicePath {
+        DevicePath(
+            tenant: context.router.tenant, name: ObjectNames.name(name, "\(port.transport)-\(port.number)\(suffix)"))
+    }
+
+    private mutating func granted(port: UInt16) -> UInt16? {
+        if context.settings.hostPorts.contains(where: { $0.contains(port) }) { return port }
+        problems.insert("node port \(port) isn't granted; ask an operator to add it to kubernetes.hostPorts")
+        return nil
+    }
+
+    private mutating func granted(_ addresses: [IPAddress]) -> [IPAddress] {
+        let (settings, families) = (context.settings, service.families)
+        return Set(addresses).sorted().filter { families.contains($0.family) }.filter { address in
+            if settings.serviceNetworks.contains(where: { $0.contains(address) })
+                || settings.loadBalancerAddresses.contains(where: { $0.contains(address) })
+            {
+                problems.insert("\(address) is reserved for cluster IPs or load balancers; use another address")
+            } else if !settings.externalAddresses.contains(where: { $0.contains(address) }) {
+                problems.insert("\(address) isn't granted; ask an operator to add it to kubernetes.externalAddresses")
+            } else {
+                return true
+            }
+            return false
+        }
+    }
+
+    private struct Server: Hashable {
+        var address: IPAddress
+        var port: UInt16?
+    }
+
+    private func endpoints(of port: NamedPort) -> [Server: EndpointSlice.Endpoint] {
+        var found: [Server: EndpointSlice.Endpoint] = [:]
+        let families = service.families
+        for slice in context.slices {
+            guard let target = slice.ports.first(where: { $0.name == port.name && $0.transport == port.transport })
+            else { continue }
+            for endpoint in slice.endpoints where families.contains(endpoint.address.family) {
+                let server = Server(address: endpoint.address, port: target.number)
+                if found[server].map({ endpoint.readiness < $0.readiness }) != false { found[server] = endpoint }
+            }
+        }
+        return found
+    }
+
+    /// Returns its name.
+    private mutating func addPool(_ port: NamedPort, isLocal: Bool) -> String {
+        var pool = Pool(path: path(port, isLocal ? "_local" : ""))
+        let endpoints = endpoints(of: port).filter { !isLocal || $0.value.host != nil }
+        let prefersLocal = service.prefersSameNode && endpoints.values.allSatisfy { $0.host != nil }
+        (pool.ownership, pool.persistence) = (Ownership(Origin(.service, name)), service.affinitySeconds)
+        pool.locality = isLocal ? .require : prefersLocal ? .prefer : .any
+
+        // Terminating endpoints serve only where no ready one could.
+        func scope(_ endpoint: EndpointSlice.Endpoint) -> String {
+            "\(endpoint.address.family.width) \(isLocal ? endpoint.host ?? "" : "")"
+        }
+        let served = Set(endpoints.values.filter { $0.readiness == .ready }.map(scope))
+        var members = endpoints.map { server, endpoint in
+            var member = PoolMember(server.address, port: server.port)
+            member.isLeaving = endpoint.readiness == .terminating && !served.contains(scope(endpoint))
+            member.state = endpoint.readiness == .ready || member.isLeaving ? .up : .down
+            member.host = endpoint.host
+            return member
+        }
+        // Removing a member resets its connections, so a pod that is no endpoint any more stays until it ends.
+        for var member in context.currentPools[pool.path]?.members ?? []
+        where endpoints[Server(address: member.address, port: member.port)] == nil {
+            (member.state, member.isLeaving, member.host) = (.down, false, context.podHosts[member.address])
+            if member.host != nil { members.append(member) }
+        }
+        // Datagrams would stay with a member that is down, if there is no other.
+        if port.transport == .udp { members.removeAll { $0.state == .down } }
+        for place in members.indices where pool.locality == .any { members[place].host = nil }
+        pool.members = limited(members).sorted { ($0.address, $0.port ?? 0) < ($1.address, $1.port ?? 0) }
+        pools.append(pool)
+        return pool.path.name
+    }
+
+    /// Keeps serving members first, and a similar share of each family.
+    private mutating func limited(_ members: [PoolMember]) -> [PoolMember] {
+        let limit = min(Pool.membersPerPool, Self.maxMembers / min(service.ports.count, Self.maxPorts))
+        if members.count <= limit { return members }
+        if members.count(where: { $0.state == .up }) > limit {
+            problems.insert("only \(limit) endpoints of a port get connections")
+        }
+        let ranked = members.map {
+            (rank: ($0.state == .up ? 0 : 1, mix(stableHash($0.name), 0x9e37_79b9_7f4a_7c15)), member: $0)
+        }
+        return ranked.sorted { $0.rank < $1.rank }.prefix(limit).map(\.member)
+    }
+}

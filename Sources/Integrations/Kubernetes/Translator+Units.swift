@@ -1,0 +1,201 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Machines
+import Topology
+import Wire
+
+extension Translator {
+    private static let portsPerBatch = 1024
+
+    /// Returns the parts that have no effect. Throws if the unit can't be written at all.
+    func translate(_ unit: Unit, _ batch: inout Batch) throws -> [Origin?: String] {
+        switch unit {
+        case .common where !settings.isRetired:
+            var (pods, nodes) = (
+                SecurityGroup(path: path(ObjectNames.pods)), SecurityGroup(path: path(ObjectNames.nodes))
+            )
+            // The group of pods only checks their source addresses. That of nodes keeps pods from bypassing `reach`.
+            pods.inward = [SecurityRule(id: "all")]
+            (pods.ownership, nodes.ownership) = (Ownership(nil), Ownership(nil))
+            try replace(unit, with: [pods, nodes] + NamespacePolicy.exemptions(of: tenant), &batch.edit)
+            do { _ = try router(in: batch.edit.topology) } catch { return [nil: "\(error)"] }
+        case .cleanup where settings.isRetired: try replace(.common, with: [], &batch.edit)
+        case .attachment(let host): try attach(host, &batch.edit)
+        case .group(let name) where groups[name] != nil:
+            try replace(unit, with: [group(name, for: nil)], &batch.edit)
+            batch.countsAgainstQuotas = true
+        case .unusedGroup(let name) where groups[name] == nil:
+            for var port in batch.edit.topology.ports.ports(of: bridge)
+            where port.groups.contains(name) && port.owner == KubernetesCluster.owner {
+                if batch.edit.touchedCount >= Self.portsPerBatch { return [:] }
+                port.groups.remove(name)
+                batch.edit.put(port)
+            }
+            try replace(.group(name), with: [], &batch.edit)
+        case .pod(let name): updatePort(of: name, &batch.edit)
+        case .newPod(let name): try createPort(of: name, &batch)
+        case .namespace(let name): return try translate(namespace: name, &batch)
+        case .service(let name): return try translate(service: name, &batch)
+        case .common, .cleanup, .group, .unusedGroup: break
+        }
+        return [:]
+    }
+
+    private func path(_ name: String) -> DevicePath { DevicePath(tenant: tenant, name: name) }
+
+    private func group(_ name: String, for origin: Origin?) -> PortGroup {
+        var group = PortGroup(path: path(name))
+        group.ownership = Ownership(origin)
+        return group
+    }
+
+    private func router(in topology: Topology) throws -> DevicePath {
+        guard let router = topology.outsideRouter(of: bridge)?.path, router.tenant == tenant else {
+            throw Untranslatable(
+                "bridge \(bridge) doesn't exist, or has no link to a router of its tenant with outside: hosts")
+        }
+        return router
+    }
+
+    private func replace(_ unit: Unit, with objects: [any ObjectType], _ edit: inout TopologyEdit) throws {
+        for key in Set(owned[unit] ?? []).subtracting(objects.map { $0.key }) { edit.delete(key) }
+        for object in objects {
+            if let other = edit.topology[object.key], Self.unit(of: other) == nil {
+                throw Untranslatable("\(object.key) exists already, and isn't managed by Kubernetes; rename it")
+            }
+            edit.put(object)
+        }
+    }
+
+    private func attach(_ host: String, _ edit: inout TopologyEdit) throws {
+        let isNode =
+            !settings.isRetired && edit.topology.forwards(host)
+            && (settings.hosts.isEmpty || settings.hosts.contains(host))
+        for key in owned[.attachment(host: host)] ?? [] where !isNode || key.path != bridge { edit.delete(key) }
+        guard isNode else { return }
+        _ = try router(in: edit.topology)
+        let families = edit.topology.bridges[bridge]?.networks.map(\.family) ?? []
+        var request = InterfaceRequest.blank
+        (request.bridge, request.name, request.owner) = (bridge.description, "node_\(host)", HostLeg.owner)
+        (request.security, request.hostRoutes) = (
+            [ObjectNames.nodes], settings.serviceNetworks.filter { families.contains($0.family) }
+        )
+        // Its addresses become routes of the host, so they don't follow a subnet that the tenant changes.
+        let kept = edit.topology.port(at: attachment(of: host))
+        var port = try edit.connect(attachment(of: host), request) { _ in true }
+        if let kept {
+            (port.addresses, port.mac) = (
+                kept.addresses
+                    + port.addresses.filter { new in
+                        !kept.addresses.contains { $0.address.family == new.address.family }
+                    }, kept.mac
+            )
+        }
+        port.ownership.origin = Origin(.node, host).description
+        edit.put(port)
+    }
+
+    // MARK: - Pods
+
+    private func createPort(of name: ResourceName, _ batch: inout Batch) throws {
+        let (topology, path) = (batch.edit.topology, PortPath(device: bridge, name: ObjectNames.port(ofPod: name)))
+        // Without its namespace's labels, other pods' policies would misjudge it.
+        guard let pod = inventory.pod(name), inventory.namespaces[name.namespace] != nil else { return }
+        var port = topology.ports[path].flatMap { $0.uuid == pod.uuid ? $0 : nil }
+        if port?.isEnabled == true { return }
+        if let reason = problems[.namespace(name.namespace)]?[nil] {
+            throw Untranslatable("its namespace has no policy chains: \(reason)")
+        }
+        if port == nil {
+            var free =
+                try batch.freeAddresses.take()
+                ?? AddressPool(of: topology.bridge(named: bridge.description), in: topology)
+            defer { batch.freeAddresses = free }
+            let addresses = try free.addresses(for: path.name)
+            free.take(addresses)
+            port = Port(path: path, kind: .bridge)
+            port?.addresses = addresses
+            // Neighbors' ARP caches stay right when an address goes to another pod.
+            port?.mac = Port.derivedMAC(of: "\(bridge) \(addresses[0].address)")
+        }
+        if let port { try replace(.pod(name), with: [configured(port, for: name, pod, in: topology)], &batch.edit) }
+        batch.countsAgainstQuotas = true
+    }
+
+    private func updatePort(of name: ResourceName, _ edit: inout TopologyEdit) {
+        let pod = inventory.pod(name)
+        for case var port? in (owned[.pod(name)] ?? []).map({ edit.topology[$0]?.as(Port.self) }) {
+            if let pod, port.uuid == pod.uuid, port.path.device == bridge {
+                if port.isEnabled { edit.put(configured(port, for: name, pod, in: edit.topology)) }
+            } else if pod == nil, port.host != nil, !settings.isRetired {
+                // The sandbox still has the addresses, and the pod may return: kubelet recreates the mirror of a static pod.
+                (port.isEnabled, port.filters, port.groups) = (false, Filters(), [])
+                edit.put(port)
+            } else {
+                edit.delete(port.key)
+            }
+        }
+    }
+
+    /// Keeps only the addresses and the binding of a port, so that any other change to it is undone.
+    private func configured(_ old: Port, for name: ResourceName, _ pod: Pod, in topology: Topology) -> Port {
+        var port = Port(path: old.path, kind: .bridge)
+        (port.mac, port.addresses, port.attachment) = (old.mac, old.addresses, old.attachment)
+        port.keepBindingSettings(of: old)
+        (port.ownership, port.uuid, port.security) = (Ownership(Origin(.pod, name)), pod.uuid, [ObjectNames.pods])
+        port.filters.outbound = NamespacePolicy.chain(of: name.namespace, .ingress)
+        port.filters.egress = NamespacePolicy.chain(of: name.namespace, .egress)
+        let namespace = inventory.namespaces[name.namespace]
+        let selected = groups.compactMap {
+            $1.selection.covers(name.namespace, namespace) && $1.selection.selects(pod) ? $0 : nil
+        }
+        // Chains may still name a group that the policies no longer need.
+        let former = old.groups.filter { groups[$0] == nil && owned[.group($0)] != nil }
+        port.groups = former.union(
+            selected.filter { topology.portGroups[path($0)] != nil } + [
+                PodSelection(scope: .namespace(name.namespace)).group
+            ])
+        return port
+    }
+
+    // MARK: - Policies and Services
+
+    private func translate(namespace name: String, _ batch: inout Batch) throws -> [Origin?: String] {
+        guard var policy = policies[name] else {
+            try replace(.namespace(name), with: [], &batch.edit)
+            return [:]
+        }
+        if let reason = closedNamespaces[name] {
+            policy = NamespacePolicy(closing: name, of: tenant, in: inventory, because: reason)
+        } else if let reason = policy.selections.keys.compactMap({ problems[.group($0)]?[nil] }).min() {
+            throw Untranslatable(reason)
+        }
+        if closedNamespaces[name] == nil || owned[.namespace(name)] == nil { batch.countsAgainstQuotas = true }
+        let pods = group(PodSelection(scope: .namespace(name)).group, for: Origin(.namespace, name))
+        try replace(.namespace(name), with: [pods] + policy.chains, &batch.edit)
+        return Dictionary(uniqueKeysWithValues: policy.problems.map { ($0, $1) })
+    }
+
+    private func translate(service name: ResourceName, _ batch: inout Batch) throws -> [Origin?: String] {
+        guard let service = inventory.services[name] else {
+            try replace(.service(name), with: [], &batch.edit)
+            return [:]
+        }
+        let context = ServiceObjects.Context(
+            settings: settings, router: try router(in: batch.edit.topology), slices: inventory.slices(of: name),
+            assigned: loadBalancers.assigned[name], currentPools: batch.edit.base.pools, podHosts: podHosts)
+        let objects = ServiceObjects(name, service, context)
+        try replace(.service(name), with: objects.pools + objects.vips, &batch.edit)
+        batch.countsAgainstQuotas = true
+        // An address that another Service has must not take this one's cluster IP down.
+        var reasons = objects.problems.union([loadBalancers.problems[name]].compactMap(\.self))
+        for vip in objects.vips.reversed() where batch.edit.topology.vips[vip.path] != batch.edit.base.vips[vip.path] {
+            var found: [Problem] = []
+            vip.check(in: batch.edit.topology, &found)
+            guard let problem = found.first else { continue }
+            reasons.insert(Untranslatable(problem).description)
+            batch.edit.delete(vip.key)
+        }
+        return reasons.isEmpty ? [:] : [Origin(.service, name): reasons.sorted().prefix(4).joined(separator: ". ")]
+    }
+}

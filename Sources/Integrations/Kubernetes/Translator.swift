@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+import Machines
+import Topology
+import Wire
+
+/// Keeps a tenant's objects in line with the resources of a Kubernetes cluster.
+///
+/// It is told what changed on either side, and notes the ``Unit``s that this concerns. ``plan(in:)`` translates some of them, and
+/// ``finish(_:refusal:)`` takes the outcome. The caller must not plan before it has passed in a complete list of each kind.
+package struct Translator: Sendable {
+    /// A group of objects that change in one transaction.
+    enum Unit: Hashable, Comparable, Sendable {
+        case common
+        case attachment(host: String)
+        case group(String)
+        case pod(ResourceName)
+        case namespace(String)
+        case newPod(ResourceName)
+        case unusedGroup(String)
+        case cleanup
+        case service(ResourceName)
+
+        /// A stage begins when all earlier ones are done. So pods are in a group before a chain names it, a new pod gets its port
+        /// after its policies, and a group outlasts the chains that name it. Services don't wait.
+        var stage: Int {
+            switch self {
+            case .common: 0
+            case .attachment, .group: 1
+            case .pod: 2
+            case .namespace: 3
+            case .newPod: 4
+            case .unusedGroup: 5
+            case .cleanup: 6
+            case .service: Self.serviceStage
+            }
+        }
+
+        static let serviceStage = 7
+    }
+
+    package let tenant: String
+    /// False while a watch is down. New pods then wait, because their policies may be unknown.
+    package var isCurrent = true
+    /// The last topology that was observed.
+    private(set) var topology = Topology()
+    private(set) var settings = KubernetesCluster.Settings.blank
+    private(set) var inventory = Inventory()
+    private(set) var policies: [String: NamespacePolicy] = [:]
+    /// The port groups that policies need, and how many namespaces need each.
+    private(set) var groups: [String: (selection: PodSelection, users: Int)] = [:]
+    private(set) var loadBalancers = LoadBalancerAddresses([])
+    /// Indexes of the observed topology.
+    private(set) var owned: [Unit: [ObjectKey]] = [:]
+    private(set) var podHosts: [IPAddress: String] = [:]
+    private var servicesOfDownMember: [IPAddress: [ResourceName]] = [:]
+
+    private var staleNamespaces: Set<String> = []
+    private var staleServices: Set<ResourceName> = []
+    var pending = [Set<Unit>](repeating: [], count: Unit.serviceStage + 1)
+    var batchSize = Translator.maxBatchSize
+    /// Why the cluster refused a namespace's chains.
+    var closedNamespaces: [String: String] = [:]
+    var problems: [Unit: [Origin?: String]] = [:]
+    var feedback: [Feedback] = []
+
+    static let maxBatchSize = 128
+
+    package init(tenant: String) { self.tenant = tenant }
+
+    var bridge: DevicePath { DevicePath(tenant: tenant, name: settings.bridge) }
+
+    mutating func note(_ unit: Unit) { pending[unit.stage].insert(unit) }
+
+    // MARK: - Resources
+
+    package mutating func update(pod name: ResourceName, _ pod: Pod?) {
+        let wasEmpty = inventory.pods[name.namespace] == nil
+        if inventory.set(name, pod) { noteNamedPorts() }
+        if wasEmpty || inventory.pods[name.namespace] == nil { staleNamespaces.insert(name.namespace) }
+        note(pod: name)
+    }
+
+    package mutating func update(namespace name: String, _ namespace: Namespace?) {
+        inventory.namespaces[name] = namespace
+        for pod in inventory.pods[name, default: [:]].keys { note(pod: ResourceName(name, pod)) }
+        if inventory.namedPorts[name] != nil { noteNamedPorts() }
+    }
+
+    package mutating func update(policy name: ResourceName, _ policy: NetworkPolicy?) {
+        inventory.set(name, policy)
+        staleNamespaces.insert(name.namespace)
+    }
+
+    package mutating func update(node name: String, _ node: NodeAddresses?) {
+        inventory.nodes[name] = node
+        staleNamespaces.formUnion(inventory.policies.keys)
+    }
+
+    package mutating func update(service name: ResourceName, _ service: Service?) {
+        inventory.services[name] = service
+        staleServices.insert(name)
+    }
+
+    package mutating func update(slice name: ResourceName, _ slice: EndpointSlice?) {
+        for service in inventory.set(name, slice) { note(.service(service)) }
+    }
+
+    /// Tries again whatever had a problem, since a quota may have been raised or an address freed.
+    package mutating func retry() {
+        closedNamespaces = [:]
+        for unit in problems.keys {
+            if case .service(let name) = unit { staleServices.insert(name) } else { note(unit) }
+        }
+    }
+
+    private mutating func note(pod name: ResourceName) {
+        note(.pod(name))
+        note(.newPod(name))
+    }
+
+    private mutating func noteNamedPorts() {
+        staleNamespaces.formUnion(inventory.policies.filter { $0.value.values.contains(where: \.namesPorts) }.keys)
+    }
+
+    // MARK: - Topology
+
+    /// Call this before each ``plan(in:)``. The translator's own changes come back this way too, like those of anybody else.
+    package mutating func observe(_ new: Topology) {
+        let old = exchange(&topology, with: new)
+        let oldRouter = old.outsideRouter(of: bridge)?.path
+        let oldSettings = exchange(&settings, with: new.kubernetesCluster(of: tenant)?.settings ?? settings)
+        for kind in [Port.kind, Chain.kind, PortGroup.kind, SecurityGroup.kind, Pool.kind, VIP.kind] {
+            for key in old.changes(of: kind, to: new) where key.tenant == tenant {
+                if let before = old[key] { index(before, isPresent: false) }
+                if let after = new[key] {
+                    index(after, isPresent: true)
+                } else if kind == VIP.kind {
+                    noteServicesWithProblems()
+                }
+            }
+        }
+        if oldSettings.loadBalancerAddresses != settings.loadBalancerAddresses {
+            loadBalancers = LoadBalancerAddresses(settings.loadBalancerAddresses)
+        }
+        let isReconfigured =
+            oldSettings != settings || oldRouter != new.outsideRouter(of: bridge)?.path
+            || old.bridges[bridge]?.networks != new.bridges[bridge]?.networks
+        if isReconfigured {
+            for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { note(unit) }
+            staleServices.formUnion(inventory.services.keys)
+        }
+        if isReconfigured || old.hosts != new.hosts { for host in new.hosts.keys { note(.attachment(host: host)) } }
+        compilePolicies()
+        assignAddresses()
+    }
+
+    /// `nil` for an object that isn't the translator's.
+    static func unit(of object: TopologyObject) -> Unit? {
+        let ownership = object.content.ownership
+        let origin = ownership.origin.flatMap(Origin.init)
+        if let origin, origin.kind == .node, ownership.owner == HostLeg.owner {
+            return .attachment(host: origin.name.name)
+        }
+        guard ownership.owner == KubernetesCluster.owner else { return nil }
+        guard let origin else { return object.kind == PortGroup.kind ? .group(object.key.ownName) : .common }
+        return switch origin.kind {
+        case .pod: .pod(origin.name)
+        case .service: .service(origin.name)
+        case .namespace: .namespace(origin.name.name)
+        case .policy: .namespace(origin.name.namespace)
+        case .node: nil
+        }
+    }
+
+    private mutating func index(_ object: TopologyObject, isPresent: Bool) {
+        guard let unit = Self.unit(of: object) else { return }
+        if isPresent { owned[unit, default: []].append(object.key) } else { owned.remove(object.key, at: unit) }
+        note(unit)
+        switch unit {
+        case .attachment: staleNamespaces.formUnion(inventory.policies.keys)
+        case .group(let name): note(group: name)
+        case .pod(let name):
+            note(pod: name)
+            guard let port = object.as(Port.self), port.isEnabled else { return }
+            for address in port.addresses.map(\.address) {
+                podHosts[address] = isPresent ? port.host : nil
+                for service in servicesOfDownMember[address] ?? [] { note(.service(service)) }
+            }
+        case .service(let name):
+            for member in object.as(Pool.self)?.members ?? [] where member.state == .down {
+                if isPresent {
+                    servicesOfDownMember[member.address, default: []].append(name)
+                } else {
+                    servicesOfDownMember.remove(name, at: member.address)
+                }
+            }
+        default: break
+        }
+    }
+
+    private mutating func note(group name: String) {
+        guard let selection = groups[name]?.selection else { return note(.unusedGroup(name)) }
+        note(.group(name))
+        // While no policy needed the group, its members weren't kept current.
+        let members = topology.ports.ports(of: bridge).filter { $0.groups.contains(name) }.compactMap {
+            Self.unit(of: TopologyObject($0))
+        }
+        for unit in members + inventory.pods(in: selection).map(Unit.pod) { note(unit) }
+    }
+
+    private mutating func noteServicesWithProblems() {
+        for case .service(let name) in problems.keys { staleServices.insert(name) }
+    }
+
+    private mutating func compilePolicies() {
+        if staleNamespaces.isEmpty { return }
+        var attachments: [IPAddress: IPAddress] = [:]
+        for (name, node) in inventory.nodes.sorted(by: { $0.key < $1.key }) {
+            let own = topology.port(at: attachment(of: ObjectNames.host(ofNode: name)))?.addresses.map(\.address) ?? []
+            for address in node.addresses { attachments[address] = own.first { $0.family == address.family } }
+        }
+        for namespace in exchange(&staleNamespaces, with: []) {
+            let isUsed = inventory.pods[namespace] != nil || inventory.policies[namespace] != nil
+            let old = exchange(
+                &policies[namespace],
+                with: isUsed ? NamespacePolicy(namespace, of: tenant, in: inventory, attachments: attachments) : nil)
+            for (name, selection) in policies[namespace]?.selections ?? [:] {
+                groups[name, default: (selection, 0)].users += 1
+                if groups[name]?.users == 1 { note(group: name) }
+            }
+            for (name, _) in old?.selections ?? [:] {
+                groups[name]?.users -= 1
+                guard groups[name]?.users == 0 else { continue }
+                groups[name] = nil
+                note(group: name)
+            }
+            closedNamespaces[namespace] = nil
+            note(.namespace(namespace))
+        }
+    }
+
+    private mutating func assignAddresses() {
+        loadBalancers.update(staleServices, in: inventory)
+        for name in exchange(&staleServices, with: []) {
+            note(.service(name))
+            guard let service = inventory.services[name], let assigned = loadBalancers.assigned[name] else { continue }
+            if assigned != service.loadBalancer?.addresses {
+                feedback.append(.addresses(name, uid: service.uid, assigned))
+            }
+        }
+    }
+
+    func attachment(of host: String) -> HostInterface {
+        HostInterface(host: host, interface: HostLeg(bridge).boundInterface)
+    }
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+import Controllers
+import Endpoints
+import Kubernetes
+import Log
+import Machines
+import Store
+import Topology
+
+/// On the Raft leader, runs a ``Translator`` for each tenant with a Kubernetes cluster. It stores nothing but the objects: a
+/// new leader lists all resources again, and writes what differs.
+package struct KubernetesReconciler: Reconciler {
+    private struct Session: Sendable {
+        let kubeconfig: String?
+        let isRetired: Bool
+        var translator: Translator
+        var watch: ResourceWatch?
+        var failure: (text: String, since: ContinuousClock.Instant)?
+        var nextRetry: ContinuousClock.Instant
+    }
+
+    private let replica: Replica
+    private let runtime: ControllerRuntime
+    private let apiServer: String?
+    private var sessions: [String: Session] = [:]
+
+    private static let trigger = Trigger("kubernetes resources")
+    private static let retryInterval = Duration.seconds(5)
+    /// An API server's restart is no reason for an alarm.
+    private static let alarmDelay = Duration.seconds(10)
+
+    /// - Parameter apiServer: that of the cluster in which this node is a pod.
+    package init(replica: Replica, runtime: ControllerRuntime, apiServer: String?) {
+        (self.replica, self.runtime, self.apiServer) = (replica, runtime, apiServer)
+    }
+
+    package func controller(topologyChanged: Trigger) -> Controller {
+        Controller(
+            "kubernetes", on: [topologyChanged, Self.trigger], scope: .leader(clearing: .kubernetes), reconciler: self)
+    }
+
+    package mutating func reconcile(_ pass: inout Pass) async throws {
+        let clusters = replica.withState { $0.topology.kubernetesClusters }
+        var former = exchange(&sessions, with: [:])
+        var (alarms, refusal): ([Alarm], (any Error)?) = ([], nil)
+        for cluster in clusters {
+            let (tenant, settings) = (cluster.path.tenant, cluster.settings)
+            if former[tenant].map({ ($0.kubeconfig, $0.isRetired) != (settings.kubeconfig, settings.isRetired) })
+                == true
+            {
+                former[tenant] = nil
+            }
+            var session =
+                former.removeValue(forKey: tenant)
+                ?? Session(
+                    kubeconfig: settings.kubeconfig, isRetired: settings.isRetired,
+                    translator: Translator(tenant: tenant), nextRetry: pass.now)
+            do { try await advance(&session, now: pass.now) } catch { refusal = error }
+            alarms += self.alarms(of: session, now: pass.now)
+            sessions[tenant] = session
+        }
+        replica.alarms.set(.kubernetes, alarms)
+        if clusters.isEmpty { pass.cooldown = .fixed(.milliseconds(500)) } else { pass.period = .seconds(2) }
+        if let refusal { throw refusal }
+    }
+
+    /// Writes one batch, so that tenants take turns.
+    private func advance(_ session: inout Session, now: ContinuousClock.Instant) async throws {
+        var failure = session.watch?.failure ?? session.watch?.outbox.failure
+        if session.watch == nil, !session.isRetired {
+            do {
+                session.watch = ResourceWatch(try client(session.kubeconfig)) { [runtime] in runtime.fire(Self.trigger)
+                }
+            } catch { failure = "\(error)" }
+        }
+        session.failure = failure.map { ($0, session.failure?.since ?? now) }
+        guard session.isRetired || session.watch?.hasListed == true else { return }
+        session.watch?.deliver(to: &session.translator)
+        if now >= session.nextRetry {
+            session.translator.retry()
+            session.nextRetry = now + Self.retryInterval
+        }
+        session.translator.observe(replica.withState { $0.topology })
+        if session.translator.hasWork {
+            try await write(&session.translator, hasQuotas: session.kubeconfig != nil)
+            if session.translator.hasWork { runtime.fire(Self.trigger) }
+        }
+        for feedback in session.translator.takeFeedback() {
+            if case .warning(let origin, _, let text) = feedback {
+                Log.kubernetes.warning(
+                    "resource not translated",
+                    metadata: ["tenant": "\(session.translator.tenant)", "resource": "\(origin)", "reason": "\(text)"])
+            }
+            session.watch?.outbox.add(feedback)
+        }
+    }
+
+    private func client(_ kubeconfig: String?) throws -> KubernetesClient {
+        if let kubeconfig { return try KubernetesClient(kubeconfig: kubeconfig) }
+        guard let apiServer else {
+            throw MachineError(.invalid, "the leader", "is no pod of the cluster", "make this node a learner")
+        }
+        return try KubernetesClient(inCluster: apiServer)
+    }
+
+    private func write(_ translator: inout Translator, hasQuotas: Bool) async throws {
+        let tenant = translator.tenant
+        var planned: Batch?
+        let outcome = await replica.write(by: Principal.kubernetes(tenant: tenant).description, from: .local) { draft in
+            try Task.checkCancellation()
+            let batch = translator.plan(in: draft.topology)
+            planned = batch
+            draft.add(batch.edit)
+            guard hasQuotas, batch.countsAgainstQuotas else { return }
+            try draft.bound(byLimitsOf: tenant)
+            try draft.checkStorageQuota(of: tenant)
+        }
+        var refusal: String?
+        switch outcome {
+        case .done: break
+        case .refused(.planned(let error as APIError)): refusal = error.message
+        case .refused(.rejected(_, let problems)):
+            refusal = problems.first.map { "\($0.object): \($0.reason); \($0.remedy)" } ?? "it was refused"
+        case .refused(.unavailable(.refused(let reason, _))): refusal = reason
+        case .refused, .unknown: try outcome.get()
+        }
+        if let planned { translator.finish(planned, refusal: refusal) }
+    }
+
+    private func alarms(of session: Session, now: ContinuousClock.Instant) -> [Alarm] {
+        let tenant = session.translator.tenant
+        var found = session.translator.alarms.prefix(4).enumerated().map {
+            Alarm(
+                .kubernetes, about: "\(tenant) \($0)", "Kubernetes in tenant \(tenant): \(printable($1, limit: 400))",
+                remedy: "fix the cause; the leader keeps retrying")
+        }
+        if let (text, since) = session.failure, now - since >= Self.alarmDelay {
+            found.append(
+                Alarm(
+                    .kubernetes, about: tenant,
+                    "tenant \(tenant) isn't in sync with its Kubernetes API server: \(printable(text, limit: 400))",
+                    remedy:
+                        "check the API server, and the credentials and their rights; running pods and Services keep working"
+                ))
+        }
+        return found
+    }
+}

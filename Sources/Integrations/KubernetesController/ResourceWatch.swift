@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Kubernetes
+
+/// Watches the resources that a ``Translator`` needs, and sends its feedback, for as long as it exists.
+final class ResourceWatch: Sendable {
+    /// An informer without its type.
+    private struct Feed: Sendable {
+        let run: @Sendable () async -> Void
+        let status: @Sendable () -> (hasListed: Bool, failure: String?)
+        let deliver: @Sendable (inout Translator) -> Void
+    }
+
+    let outbox: Outbox
+    private let feeds: [Feed]
+    private let tasks: [Task<Void, Never>]
+
+    init(_ client: KubernetesClient, onChange: @escaping @Sendable () -> Void) {
+        func feed<T: Sendable & Equatable>(
+            _ path: String, _ decode: @escaping @Sendable (Value) -> T?,
+            _ update: @escaping @Sendable (inout Translator, ResourceName, T?) -> Void
+        ) -> Feed {
+            let informer = Informer(client, path: path, decode: decode, onChange: onChange)
+            return Feed(
+                run: { await informer.run() }, status: { (informer.hasListed, informer.failure) },
+                deliver: { translator in
+                    for (name, resource) in informer.takeChanges() { update(&translator, name, resource) }
+                })
+        }
+        // Pods are taken before policies, so a policy that arrived before a pod is never delivered after it.
+        feeds = [
+            feed("/api/v1/pods", { Pod($0) }, { $0.update(pod: $1, $2) }),
+            feed("/api/v1/namespaces", { Namespace($0) }, { $0.update(namespace: $1.name, $2) }),
+            feed("/apis/networking.k8s.io/v1/networkpolicies", { NetworkPolicy($0) }, { $0.update(policy: $1, $2) }),
+            feed("/api/v1/nodes", { NodeAddresses($0) }, { $0.update(node: $1.name, $2) }),
+            feed("/api/v1/services", { Service($0) }, { $0.update(service: $1, $2) }),
+            feed("/apis/discovery.k8s.io/v1/endpointslices", { EndpointSlice($0) }, { $0.update(slice: $1, $2) }),
+        ]
+        let outbox = Outbox(client)
+        self.outbox = outbox
+        tasks = feeds.map { feed in Task { await feed.run() } } + [Task { await outbox.run() }]
+    }
+
+    deinit { for task in tasks { task.cancel() } }
+
+    /// Whether each kind has been listed completely, once.
+    var hasListed: Bool { feeds.allSatisfy { $0.status().hasListed } }
+
+    var failure: String? { feeds.compactMap { $0.status().failure }.first }
+
+    func deliver(to translator: inout Translator) {
+        translator.isCurrent = failure == nil
+        for feed in feeds { feed.deliver(&translator) }
+    }
+}
