@@ -1,0 +1,114 @@
+"""Kubernetes' network model: pods, nodes, egress, host ports and DNS."""
+import random
+import socket
+import ssl
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+from checks import check
+from probes import BLOCKED, FAMILIES, PROTOCOLS, expect, probes
+from scenes import scene
+from testbed import DNS, until
+from workloads import INTERNET, both_protocols
+
+BULK_PORT = 90
+
+
+@scene()
+def connectivity(k):
+    pods, nodes = k.pods("abcd"), k.nodes()
+    expect("pods reach all pods without NAT", [p for pod in pods for p in probes(pods, [pod], 80, [pod], keeps_address=True)])
+    expect("nodes reach all pods", [p for pod in pods for p in probes(nodes, [pod], 80, [pod])])
+    for node in nodes:
+        k.servers.add(node, 80)
+    expect("pods reach all nodes", [p for node in nodes for p in probes(pods, [node], 80, [node])])
+
+
+@scene()
+def egress(k):
+    k.servers.add(INTERNET, 80)
+    expect("egress has the address of the pod's node",
+           [p for pod in k.pods("abd") for p in probes([pod], [INTERNET], 80, [INTERNET], seen=k.node(pod.node))])
+
+
+@scene()
+def host_port(k):
+    a, b = k.pods("ab")
+    n1, n2, _ = k.nodes()
+    pod = k.pod("n2", container={"ports": both_protocols(containerPort=80, hostPort=8080)})
+    expect("a hostPort serves outside clients, on the pod's node only",
+           probes([INTERNET], [n2], 8080, [pod]) + probes([INTERNET], [n1], 8080, BLOCKED))
+    expect("it serves nodes, pods and the pod itself", probes([n1, n2, a, b, pod], [n2], 8080, [pod]))
+    k.api.delete("pods", pod.name)
+    expect("it ends with the pod", probes([INTERNET], [n2], 8080, BLOCKED))
+
+
+def resolves(client, name, family, address, protocol):
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.default.svc.cluster.local.".split("."))
+    query = struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + labels + struct.pack("!HH", {4: 1, 6: 28}[family], 1)
+    with client.connect(DNS, 53, protocol, seconds=3) as connection:
+        connection.send(struct.pack("!H", len(query)) + query if protocol == "TCP" else query)
+        return socket.inet_pton(FAMILIES[family], address) in connection.recv(4096)
+
+
+def expect_dns(client, name, target):
+    for query in [(family, address, protocol) for family, address in target.addresses.items() for protocol in PROTOCOLS]:
+        until(lambda query=query: resolves(client, name, *query), f"{client} resolving {name} to {query[1]} over {query[2]}", 60)
+    check(f"{client} resolves {name} by cluster DNS")
+
+
+@scene()
+def dns(k):
+    a, b = k.pods("ab")
+    service, headless = k.service([b]), k.service([b], clusterIP="None")
+    for client in a, b, k.node("n1"), k.node("n3"):
+        expect_dns(client, service.name, service)
+    expect_dns(a, headless.name, b)
+
+
+@scene()
+def api_service(k):
+    context = ssl.create_default_context(cafile=k.testbed.work / "crt")
+
+    def handshake(client):
+        with context.wrap_socket(client.connect("10.96.0.1", 443, seconds=5), server_hostname="10.96.0.1") as connection:
+            return connection.version()
+
+    for client in *k.pods("ab"), *k.nodes()[:2]:
+        until(lambda client=client: handshake(client), f"a TLS handshake of {client} with 10.96.0.1", 60)
+    check("pods and nodes reach the API server through its Service")
+
+
+def transfer(client, target, port, server):
+    """Sends 2 MB in each direction and family."""
+    data = random.Random(0).randbytes(2 << 20)
+    for family, address in target.addresses.items():
+        with (server.listen(server.addresses[family], BULK_PORT, "TCP") as listener, client.connect(address, port) as near,
+              listener.accept()[0] as far, ThreadPoolExecutor(1) as pool):
+            far.settimeout(near.gettimeout())
+            for direction, sender, receiver in ("upload", near, far), ("download", far, near):
+                what = f"the {direction} of {client} through {address} port {port}, served by {server},"
+                pool.submit(sender.sendall, data)
+                try:
+                    with receiver.makefile("rb") as stream:
+                        assert stream.read(len(data)) == data, f"{what} is corrupt"
+                except OSError as error:
+                    raise AssertionError(f"{what} failed: {error}") from None
+
+
+@scene()
+def large_transfers(k):
+    a, b = k.pods("ab")
+    n1 = k.node("n1")
+    ports = [*both_protocols(port=8000, targetPort=80), {"name": "bulk", "port": BULK_PORT}]
+    service = k.service([b], type="NodePort", ports=ports)
+    expect("the Service is ready", probes([a, b, n1], [service], 8000, [b]) + probes([INTERNET], [n1], service.node_port, [b]))
+    for what, *path in [("between pods", a, b, BULK_PORT, b), ("through a ClusterIP", a, service, BULK_PORT, b),
+                        ("from a node through a ClusterIP", n1, service, BULK_PORT, b),
+                        ("through a NodePort", INTERNET, n1, service.spec["ports"][2]["nodePort"], b),
+                        ("with the Internet", a, INTERNET, BULK_PORT, INTERNET)]:
+        transfer(*path)
+        check(f"large transfers {what}")
+    large = {"protocols": ["UDP"], "size": 4000}
+    expect("fragmented datagrams pass, also through a ClusterIP",
+           probes([a], [b], 80, [b], **large) + probes([a], [service], 8000, [b], **large))
