@@ -29,10 +29,10 @@ PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS
 	--verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 --junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml \
 	$(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
-SUITES = lint unit sim compatibility cluster hosts examples console encryption mishaps package floors kernel harness
+SUITES = lint unit sim compatibility cluster hosts examples console encryption mishaps package floors kernel kubernetes harness
 LONG_SUITES = upgrade operation integrations platforms guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb static dist image install uninstall clean need-root
+.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -49,11 +49,11 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 test: setup-test tests                          ## lint, unit tests, short simulations, compatibility and a few labs; needs no root
 	$(PYTEST) -m quick
 
-test-system: need-root setup-test-system tests  ## the rest of CI: clusters, labs, console, package and kernel datapath
+test-system: need-root setup-test-system tests test-image  ## the rest of CI: clusters, labs, console, package, kernel datapath and Kubernetes
 	$(PYTEST) -m system
 
 test-all: DEPTH = full
-test-all: need-root setup-test-all tests        ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
+test-all: need-root setup-test-all tests test-image  ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
 	$(if $(RERUN),,mkdir -p $(RESULTS) && echo $${SELVAGE_SEED:-$$(date +%s)0000} >$(RESULTS)/seed)
 	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(PYTEST)
 
@@ -69,6 +69,7 @@ mishaps: setup-test-system build                ## labs with seeded fault inject
 package: need-root setup-test-system build      ## the Debian package in containers
 floors: setup-test-system tests                 ## instructions per packet and a node's memory, against their budgets
 kernel: need-root setup-test-system tests       ## the kernel datapath in User-Mode Linux
+kubernetes: need-root setup-test-system test-image  ## a real Kubernetes cluster of three nodes; needs micromamba or KUBE=DIR
 harness: setup-test build                       ## the test harness itself
 upgrade: setup-test-system build                ## rolling upgrades from each release under load
 operation: need-root setup-operation build      ## a year by the manual, Prometheus, WireGuard, the API under large changes
@@ -91,7 +92,7 @@ timing: JOBS = 0
 timing: need-root setup-test-system build       ## enforce the tight bounds on time, rate and loss; needs an idle computer
 	SELVAGE_TIMING=strict $(PYTEST) -m 'timing$(if $(DEPTH),, and (operation or not long))'
 
-bench: need-root setup-bench build              ## measure Selvage and other products (a table and bench.json), then make scale timing
+bench: need-root setup-bench test-image         ## measure Selvage and other products (a table and bench.json), then make scale timing
 	$(BUILD) --product selvage-bench
 	python3 Tests/Bench/bench.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-bench)
 	$(MAKE) scale timing
@@ -126,6 +127,10 @@ dist: setup-dist static    ## the files of a release in .build/dist: tarball, rp
 
 image: setup-image static  ## a container image, as the OCI archive .build/image/selvage.tar
 	Packaging/image/build $(STATIC) .build/image/selvage.tar
+
+# A test job of CI gets the image with the binary, and has no object files to link.
+test-image: build
+	$(if $(and $(BUILT),$(wildcard .build/image/selvage.tar)),@true,$(MAKE) image)
 
 install: build       ## the files of `selvage install`, with PREFIX and below DESTDIR; the service isn't restarted
 	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'

@@ -28,7 +28,7 @@ jobs:
       - run: make tests
       - run: make BUILT=1 dist image
       # An archive keeps the files' modes.
-      - run: tar -chf binaries.tar .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest
+      - run: tar -chf binaries.tar .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest .build/image/selvage.tar
       - uses: actions/upload-artifact@v4
         with:
           name: binaries
@@ -45,7 +45,8 @@ jobs:
           - { name: quick, target: test }
           - { name: labs, target: test-system, only: examples }
           - { name: kernel, target: test-system, only: kernel }
-          - { name: system, target: test-system, only: not examples and not kernel }
+          - { name: kubernetes, target: kubernetes }
+          - { name: system, target: test-system, only: not examples and not kernel and not kubernetes }
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -66,6 +67,11 @@ jobs:
           path: .build/pypi
           key: pypi-${{ matrix.name }}-${{ hashFiles('.ci/lint-scripts', 'Tests/System/Console/run') }}
       - run: git config --global --add safe.directory "$PWD" && tar -xf binaries.tar && rm binaries.tar
+      - if: matrix.name == 'kubernetes'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: make BUILT=1 ${{ matrix.target }} ONLY='${{ matrix.only }}'
       - name: Upload JUnit reports, and the logs of failed tests
         if: always()

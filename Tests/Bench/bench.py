@@ -509,10 +509,18 @@ def guest(options, part, seconds):
         raise RuntimeError(f"the guest ended with status {process.returncode}")
 
 
+def kubernetes(options, work):
+    """In its own process, because it uses the system tests' modules."""
+    script, output = os.path.join(os.path.dirname(os.path.abspath(__file__)), "kubernetes.py"), f"{work}/kubernetes.json"
+    done = subprocess.run([script, options.selvage, "--seconds", str(options.seconds), "--output", output], stdout=subprocess.DEVNULL)
+    RESULTS.extend(map(json.loads, open(output)))
+    done.check_returncode()
+
+
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
          "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
-         "reach": reach}
+         "reach": reach, "kubernetes": kubernetes}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
                 "kernel-balancing": (kernel_balancing, 2400)}
 

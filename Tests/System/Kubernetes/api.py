@@ -77,6 +77,9 @@ class API(threading.local):
     def patch(self, resource, name, body, namespace="default"):
         return self.request("PATCH", f"{path(resource, namespace, name)}?fieldValidation=Strict", body)
 
+    def replace_spec(self, resource, name, spec, namespace="default"):
+        self.request("PUT", path(resource, namespace, name), self.get(resource, name, namespace) | {"spec": spec})
+
     def delete(self, resource, name, namespace="default", **options):
         try:
             self.request("DELETE", path(resource, namespace, name), options or None)

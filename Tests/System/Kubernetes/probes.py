@@ -66,6 +66,13 @@ class Place:
             raise OSError(f"{self} -> {address} port {port}: {error}") from None
         return client
 
+    def sources_toward(self, target):
+        sources = {}
+        for family, address in target.addresses.items():
+            with self.connect(address, 9, "UDP") as client:
+                sources[family] = client.getsockname()[0]
+        return sources
+
     def listen(self, address, port, protocol):
         server = self.socket(family_of(address), protocol)
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -238,7 +245,7 @@ def send_all(batch, seconds):
             selector.register(client, selectors.EVENT_WRITE, index)
             step(client, index, connect)
             started = active = time.monotonic()
-        for key, _ in selector.select(0.05):
+        for key, _ in selector.select(0.005 if waiting else 0.05):
             step(key.fileobj, key.data, send if key.events == selectors.EVENT_WRITE else lambda client, _: receive(client))
             active = time.monotonic()
         now = time.monotonic()

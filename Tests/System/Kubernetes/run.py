@@ -9,7 +9,7 @@ With --keep FILE the cluster keeps running, also after a failure, and other shel
     FILE testbed down
     FILE kubectl get pods                  any command, on the nodes' router
     FILE on n2 ip route                    any command, on a node
-    FILE PROBE_SECONDS=5 testbed play ...  give up sooner; SELVAGE_SEED and DEPTH=full work likewise
+    FILE PROBE_SECONDS=5 testbed play ...  give up sooner; SELVAGE_SEED and POLICY_SETS work likewise
 
 Logs are in $TESTBED/NODE/log.
 """

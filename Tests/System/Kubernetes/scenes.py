@@ -9,6 +9,7 @@ from testbed import HERE
 from workloads import Workloads
 
 SCENES = {}
+SELVAGE = ("helm", "tenant")
 
 
 def scene(*modes):

@@ -1,0 +1,125 @@
+"""LoadBalancer Services, announced on the LAN."""
+import http.client
+import ipaddress
+import json
+
+from checks import check
+from networks import BALANCER_RANGES
+from probes import BLOCKED, FAMILIES, expect, probes
+from scenes import SELVAGE, scene
+from testbed import NODES, node_addresses, run, until
+from workloads import INTERNET, LAN, at
+
+
+def balancer(k, pods, **spec):
+    """A Service and its LoadBalancer addresses."""
+    if k.testbed.mode == "helm" and "loadBalancer" not in run("helm", "get", "values", "selvage", "-n", "kube-system"):
+        k.testbed.helm_upgrade(f"loadBalancer.addresses={{{','.join(BALANCER_RANGES)}}}")
+    service = k.service(pods, type="LoadBalancer", **spec)
+    if k.testbed.mode == "peer":
+        # kube-proxy neither assigns nor announces addresses.
+        ingress = [{"ip": "203.0.113.9"}, {"ip": "2001:db8:113::9"}]
+        k.api.patch("services", f"{service.name}/status", {"status": {"loadBalancer": {"ingress": ingress}}})
+        k.route(assigned(k, service), pods[0].node)
+    until(lambda: len(assigned(k, service).addresses) == len(FAMILIES), f"the assignment of both addresses to {service.name}", 60)
+    return service, assigned(k, service)
+
+
+def assigned(k, service):
+    return at(*(entry["ip"] for entry in k.api.get("services", service.name)["status"]["loadBalancer"].get("ingress", [])))
+
+
+def announcer(address):
+    """The node to which the LAN's router sends an address."""
+    mac = json.loads(run("ip", "-json", "neighbor", "show", address))[0]["lladdr"]
+    return json.loads(run("bridge", "-json", "fdb", "get", mac, "br", "lan"))[0]["ifname"]
+
+
+def expect_health(service, healthy):
+    def status(address):
+        connection = http.client.HTTPConnection(address, service.spec["healthCheckNodePort"], timeout=5)
+        try:
+            connection.request("GET", "/healthz")
+            return connection.getresponse().status
+        finally:
+            connection.close()
+
+    for node in NODES:
+        wanted = 200 if node == healthy else 503
+        for address in node_addresses(node).values():
+            until(lambda address=address, wanted=wanted: status(address) == wanted, f"status {wanted} at the health port of {address}", 60)
+    check(f"the health port reports endpoints on {healthy} only")
+
+
+@scene(*SELVAGE)
+def balancer_addresses(k):
+    a, b, d = k.pods("abd")
+    (first, one), (second, other) = balancer(k, [b]), balancer(k, [d], allocateLoadBalancerNodePorts=False)
+    for family, span in zip(FAMILIES, BALANCER_RANGES):
+        low, high = map(ipaddress.ip_address, span.split("-"))
+        x, y = (ipaddress.ip_address(target.addresses[family]) for target in (one, other))
+        check(f"Services get distinct addresses from {span}: {x} and {y}", low <= min(x, y) < max(x, y) <= high)
+    expect("outside clients reach them, and keep their address",
+           probes([LAN, INTERNET], [one], 8000, [b], keeps_address=True) + probes([LAN, INTERNET], [other], 8000, [d], keeps_address=True))
+    expect("pods and nodes reach them", probes([a, b, *k.nodes()], [one], 8000, [b]))
+    k.api.patch("services", first.name, {"spec": {"type": "ClusterIP"}})
+    expect("an address ends with the type LoadBalancer", probes([LAN, a], [one], 8000, BLOCKED))
+    check("the other Service keeps its addresses", assigned(k, second) == other)
+
+
+@scene(*SELVAGE)
+def balancer_exhaustion(k):
+    [b] = k.pods("b")
+    first, freed = balancer(k, [b])
+    low, high = (int(ipaddress.ip_address(address)) for address in BALANCER_RANGES[0].split("-"))
+    ipv4 = {"type": "LoadBalancer", "ipFamilyPolicy": "SingleStack"}
+    others = [k.service([], **ipv4) for _ in range(high - low)]
+    until(lambda: all(assigned(k, service).addresses for service in others), "the assignment of the whole range", 60)
+    late = k.service([b], **ipv4)
+    check(f"a Service waits while the range is used up: {k.warning(late.name)}", not assigned(k, late).addresses)
+    k.api.delete("services", first.name)
+    until(lambda: assigned(k, late) == at(freed.addresses[4]), "the reuse of a freed address", 60)
+    expect("it gets the next free address", probes([LAN], [assigned(k, late)], 8000, [b]))
+
+
+@scene()
+def balancer_local(k):
+    a, b, d = k.pods("abd")
+    service, front = balancer(k, [b], externalTrafficPolicy="Local")
+    expect("with policy Local, the address leads to a node with an endpoint", probes([INTERNET], [front], 8000, [b], keeps_address=True))
+    expect("internal clients reach it from other nodes", probes([a, k.node("n3")], [front], 8000, [b]))
+    expect_health(service, "n2")
+    k.label(d, {service.name: "endpoint"})
+    k.label(b, {service.name: None})
+    expect_health(service, "n3")
+    if k.testbed.mode != "peer":
+        expect("the announcement follows the endpoint", probes([INTERNET], [front], 8000, [d], keeps_address=True))
+
+
+@scene()
+def source_ranges(k):
+    a, b = k.pods("ab")
+    service, front = balancer(k, [b], loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8:1::/64"])
+    expect("only the source ranges reach the address", probes([INTERNET], [front], 8000, [b]) + probes([LAN, a], [front], 8000, BLOCKED))
+    expect("ClusterIP and NodePort stay open", probes([a], [service], 8000, [b]) + probes([LAN], k.nodes(), service.node_port, [b]))
+    k.api.patch("services", service.name, {"spec": {"loadBalancerSourceRanges": ["192.0.2.254/32", "2001:db8::fe/128"]}})
+    expect("the ranges can change", probes([LAN], [front], 8000, [b]) + probes([INTERNET], [front], 8000, BLOCKED))
+
+
+@scene(*SELVAGE)
+def balancer_failover(k):
+    # Policy Local keeps the address away from n1, which has the control plane.
+    pods = k.pods("bd")
+    _, front = balancer(k, pods, externalTrafficPolicy="Local")
+    for address in front.addresses.values():
+        expect(f"{address} is announced", probes([INTERNET], [at(address)], 8000, pods))
+        lost = announcer(address)
+        run("ip", "link", "set", lost, "nomaster")
+        try:
+            expect(f"another node takes it over when {lost} is cut off",
+                   probes([INTERNET], [at(address)], 8000, [pod for pod in pods if pod.node != lost]), seconds=60)
+        finally:
+            run("ip", "link", "set", lost, "master", "lan")
+        until(lambda lost=lost: k.testbed.selvage.ask(lost, "get", "hosts"), f"the return of {lost}")
+        expect(f"both addresses work after {lost} is back", probes([INTERNET], [front], 8000, pods), seconds=60)
+    k.testbed.wait_ready()
