@@ -42,8 +42,10 @@ extension HostPlan {
                 guard let entry = desired.vipEntries.first(where: { $0.family == address.family }) else { continue }
                 network.vips[.init(address, ipProtocol: ipProtocol, port: vip.port)] = .init(
                     entry, port: vip.entryPort, link: link)
+                if vip.isAnnounced, !address.isUnspecified { announceable.insert(address) }
             }
         }
+        announceable.subtract(own.union(knownAddresses))
         issues += refused.sorted { $0.path < $1.path }.map {
             Issue(
                 subject: "\($0.key)",
@@ -54,6 +56,13 @@ extension HostPlan {
 
     /// - Parameter marking: the statements that send a connection to an egress link.
     mutating func addVIPRules(marking: (UInt32) -> String) {
+        // What is still addressed to a VIP after DNAT would be routed back to the network that sent it here.
+        if !announceable.isEmpty { append("late", "meta pkttype host jump announced") }
+        for family in Transit.families {
+            let addresses = announceable.filter { $0.family == family }.sorted()
+            if addresses.isEmpty { continue }
+            append("announced", "\(family.keyword) daddr \(set(addresses)) fib daddr type != local drop")
+        }
         let groups = Dictionary(grouping: network.vips) { frontend, target in
             Group(
                 isAtHostAddresses: frontend.address.isUnspecified, shard: target.port % Self.shards,

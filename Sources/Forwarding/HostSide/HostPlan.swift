@@ -25,6 +25,8 @@ package struct HostPlan: Sendable {
     package private(set) var policy = EgressPolicy()
     package private(set) var exposure = Exposure.blank
     package internal(set) var issues: [Issue] = []
+    /// The addresses of VIPs with `announce` that the rules translate, and that no host has.
+    package internal(set) var announceable: Set<IPAddress> = []
     /// The purpose of each pair in words, by its bound end.
     package internal(set) var descriptions: [String: String] = [:]
 
@@ -34,7 +36,7 @@ package struct HostPlan: Sendable {
     private(set) var localTargets: [UInt32: Set<IPAddress>] = [:]
 
     var state: HostState { environment.state }
-    private var knownAddresses: [IPAddress] {
+    var knownAddresses: [IPAddress] {
         state.addresses.values.joined().map(\.address) + (environment.otherHosts ?? []).flatMap(\.addresses)
     }
     private static let linkLocalGateway = IPAddress(high: 0xfe80 << 48, low: 1, family: .ipv6)

@@ -77,6 +77,8 @@ package final class Node: Sendable {
         let host = try HostService(
             replica: replica, agent: agent, runtime: runtime, hostThread: hostThread, others: others,
             identity: identity, switchesFile: configuration.switchesFile)
+        let vips = VIPService(
+            replica: replica, agent: agent, rpc: rpc, peers: peers, host: host, configuration: configuration)
         let boundary = try BoundaryService(
             replica: replica, agent: agent, rpc: rpc, identity: identity, configuration: configuration)
         let hostBridges = try HostBridgeService(name: name, replica: replica)
@@ -88,7 +90,7 @@ package final class Node: Sendable {
         reportThreads = try ReportThreads()
         let reports = NodeReports(
             replica: replica, agent: agent, runtime: runtime, refusals: RefusalLog(), applier: applier,
-            flowState: flowState, gateway: gateway, machines: macs,
+            flowState: flowState, gateway: gateway, vips: vips, machines: macs,
             exporter: FlowExporter(agent: agent, alarms: alarms), host: host, keys: keys, threads: reportThreads,
             started: context.started)
         let examiner = NodeExaminer(
@@ -105,7 +107,7 @@ package final class Node: Sendable {
 
         services = [
             applier, keys, encryption, try DatapathRepairService(agent: agent, alarms: alarms, runtime: runtime),
-            boundary, hostBridges,
+            boundary, hostBridges, vips,
             SNATPortService(replica: replica, agent: agent, hostThread: hostThread), flowState, stateKeys, dns, peers,
             try HealthCheckService(
                 replica: replica, agent: agent, runtime: runtime, flowState: flowState, peers: peers, applier: applier),

@@ -46,8 +46,10 @@ package struct NodeConfiguration: Sendable {
     var spareUnderlayFiles: String { socket + ".underlay" }
     /// Notes the host's settings that the node has turned on since the boot.
     var switchesFile: String { socket + ".switches" }
+    /// Notes the addresses that the host announces on its LAN, so that a restarted node keeps them.
+    var heldVIPsFile: String { socket + ".vips" }
     /// All that a node creates beside its socket.
-    package var runtimeFiles: [String] { [uplinkFiles, spareUnderlayFiles, switchesFile] }
+    package var runtimeFiles: [String] { [uplinkFiles, spareUnderlayFiles, switchesFile, heldVIPsFile] }
 
     package init(directory: NodeDirectory, socket: String) {
         self.directory = directory

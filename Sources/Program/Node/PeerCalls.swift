@@ -85,6 +85,7 @@ enum PeerCalls {
     /// The node's own addresses and the new addresses of others that it was given, by host.
     static let addresses = PeerCall<Void, [String: HostAddresses]>(60, .empty, .json, timeout: .seconds(1))
     static let standing = PeerCall<Void, Standing>(70, .empty, .json)
+    static let vipClaims = PeerCall(71, VIPClaimExchange.codec, VIPClaimExchange.codec, timeout: .seconds(1))
     /// Carries a `StreamBatch` where UDP fails. The reply says whether the node has the active key.
     static let streamState = PeerCall(80, .bytes, .flag, timeout: .seconds(1))
     static let tunnelKey = PeerCall<TunnelKeyRequest, KeyGrant>(

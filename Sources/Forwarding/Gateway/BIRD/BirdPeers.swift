@@ -15,6 +15,8 @@ struct BirdPeers {
     let singlePeerFamilies: Set<AddressFamily>
     /// Whether another BGP daemon runs in the same namespace, as for EVPN. Each then listens only at its own addresses.
     var isAmongOthers = false
+    var imports = true
+    var restartSeconds = Routing.restartSeconds
 
     /// Local end of a session.
     struct LocalEnd: Sendable, Equatable {
@@ -54,7 +56,7 @@ struct BirdPeers {
         // BFD also fails when only the peer's daemon restarts, while the peer may still forward. With another route, that doesn't
         // matter. Without one, keep the routes for the peer's restart time.
         let bfd = peer.restartsGracefully && singlePeerFamilies.contains(family) ? "bfd graceful" : "bfd on"
-        let restart = peer.restartsGracefully ? "on; graceful restart time \(Routing.restartSeconds)" : "off"
+        let restart = peer.restartsGracefully ? "on; graceful restart time \(restartSeconds)" : "off"
         let limit = peer.limit.map { " receive limit \($0) action disable;" } ?? ""
         let session: [String?] = [
             "local\(local.address.map { " \($0)" } ?? "") as \(system)",
@@ -65,9 +67,10 @@ struct BirdPeers {
             "connect delay time 1; connect retry time 5; error wait time 1, 30; error forget time 60",
             peer.liveness != nil && !peer.isFar ? bfd : nil,
             "graceful restart \(restart)", "long lived graceful restart off",
-            "\(family.keyword) { import filter \(name)_in; export filter \(name)_out; import keep filtered yes; next hop self;\(limit) }",
+            "\(family.keyword) { import filter \(name)_in; export filter \(name)_out; import keep filtered \(imports ? "yes" : "no"); next hop self;\(limit) }",
         ]
-        return BirdText.filter("\(name)_in", incoming(peer)) + BirdText.filter("\(name)_out", outgoing(peer, system))
+        return BirdText.filter("\(name)_in", imports ? incoming(peer) : ["reject"])
+            + BirdText.filter("\(name)_out", outgoing(peer, system))
             + BirdText.block("protocol bgp \(name)", session)
     }
 

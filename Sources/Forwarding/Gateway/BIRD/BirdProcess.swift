@@ -27,14 +27,14 @@ struct BirdProcess {
 
     static let missing = "bird is not installed: install the package bird2 or bird"
 
-    /// Starts BIRD in a namespace.
+    /// Starts BIRD in a namespace, or in the host's.
     ///
     /// - Parameters:
     ///   - isRecovering: whether it takes over the routes that an earlier daemon left in the kernel.
     ///   - log: receives its output.
     ///   - shutdownRelay: graceful end if this process is killed; `nil`: BIRD is killed at once.
     static func start(
-        _ configuration: String, socket: String, in namespace: NetworkNamespace, isRecovering: Bool, log: Int32,
+        _ configuration: String, socket: String, in namespace: NetworkNamespace?, isRecovering: Bool, log: Int32,
         shutdownRelay: GracefulShutdownRelay?
     ) throws -> BirdProcess {
         guard let program else { throw GatewayError(missing) }
@@ -42,7 +42,7 @@ struct BirdProcess {
         let pid = try Spawn(
             program: program,
             arguments: ["bird", "-f", "-c", configuration, "-s", socket] + (isRecovering ? ["-R"] : []),
-            namespaces: [namespace.descriptor.number], output: log, error: log,
+            namespaces: namespace.map { [$0.descriptor.number] } ?? [], output: log, error: log,
             diesWithParent: shutdownRelay == nil, niceness: routingNiceness
         )
         .start()
@@ -58,6 +58,12 @@ struct BirdProcess {
         if cl_wait(pid, 1, &status) == 0 { return nil }
         watch.end()
         return status
+    }
+
+    /// Ends BIRD without a notification to its peers, which then expect a graceful restart.
+    func kill() {
+        watch.end()
+        killChild(pid)
     }
 
     /// Ends BIRD gracefully, or kills it after a second.

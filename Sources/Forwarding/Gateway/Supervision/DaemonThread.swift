@@ -52,6 +52,7 @@ final class DaemonThread<Orders: Sendable & Equatable>: Sendable {
     }
 
     var orders: Orders { shared.withLock { $0.orders } }
+    var problem: String? { shared.withLock { $0.status.problem } }
     var isClosed: Bool { shared.withLock { $0.isClosed } }
 
     /// Changes the orders, and wakes the thread if they differ.

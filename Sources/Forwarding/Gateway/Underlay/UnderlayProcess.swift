@@ -115,7 +115,7 @@ struct UnderlayProcess: Sendable {
     static func cards(
         _ peers: [BGPPeer], known: [IPAddress: BirdPeers.LocalEnd]
     ) throws -> [IPAddress: BirdPeers.LocalEnd] {
-        let addresses = try RouteNetlink().addresses()
+        let addresses = try RouteNetlink().addresses(of: LinkCache.links())
         var found: [IPAddress: BirdPeers.LocalEnd] = [:]
         for peer in peers {
             let near = addresses.filter { $0.network.contains(peer.address) && $0.own != peer.address }

@@ -99,6 +99,8 @@ final class HostService: NodeService {
 
     // MARK: - Requests
 
+    var lastRound: (plan: HostPlan, outcome: HostReconciler.Outcome)? { latest.withLock { $0 } }
+
     /// Runs a round now. Throws if it fails for a port.
     func update(for port: Port?) async throws {
         if hasEgress, !others.areKnown { await others.ask() }
@@ -253,7 +255,7 @@ final class HostService: NodeService {
     }
 
     /// The node's own ports. The first round comes before it listens.
-    private var ownPorts: [Listener] {
+    var ownPorts: [Listener] {
         let uses = [
             (IPProtocol.tcp, identity.peerAddress), (IPProtocol.udp, identity.peerAddress),
             (IPProtocol.tcp, identity.apiAddress),

@@ -20,6 +20,7 @@ struct NodeReports: ReportSource {
     let applier: TopologyApplier
     let flowState: any ReplicationSource
     let gateway: GatewayService
+    let vips: VIPService
     let machines: MACLearningService
     let exporter: FlowExporter
     let host: HostService
@@ -32,8 +33,13 @@ struct NodeReports: ReportSource {
     var uptimeSeconds: Double { Double(monotonicNanoseconds() - started) / 1e9 }
     var machineProblems: [PortPath: String] { machines.problems }
     var tunnelKeys: [InnerAddresses: KeyExchange.Status] { keys.statuses }
-    func daemons() async -> [String: DaemonStatus] { await gateway.daemons() }
     func followInbound(_ request: ConnectionTuple) -> InboundStep { host.follow(inbound: request) }
+
+    func daemons() async -> [String: DaemonStatus] {
+        var all = await gateway.daemons()
+        all[HostBGPDaemon.name] = await vips.daemonStatus()
+        return all
+    }
 
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
         host.follow(key, from: router)
