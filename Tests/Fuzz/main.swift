@@ -73,6 +73,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = GRE.parse(bytes.bytes)
         _ = VXLAN.parse(bytes.bytes)
         fuzzDoctor(Array(bytes))
+        fuzzVIPs(Array(bytes))
         fuzzEncryption(Array(bytes))
     case 2:
         _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))

@@ -13,6 +13,9 @@ SEARCH = Script("Cluster/host_search.py")
     case("Cluster/neighbors.py", marks=[mark.heavy]),
     case("Cluster/moves.py"),
     case("Cluster/attachments.py"),
+    case("Cluster/vips.py"),
+    *(case("Cluster/vips.py", scene, name=f"vips-{scene}", marks=[mark.long, mark.timing, mark.heavy]) for scene in ("failover", "many")),
+    *(case("Cluster/vips.py", scene, name=f"vips-{scene}", marks=[mark.long]) for scene in ("inside", "published", "objects", "bgp", "health")),
     case("Cluster/adoption.py"),
     case("Cluster/adoption.py", "search", "many", name="adoption-at-scale", ROUNDS=200, marks=[mark.long, mark.heavy]),
     *(case("Cluster/moves.py", scene, name=scene, marks=[mark.long])

@@ -50,7 +50,7 @@ package final class HostBGPDaemon: Sendable {
         thread.close()
     }
 
-    /// The reason why the daemon doesn't run as ordered. Doesn't block.
+    /// The reason why the daemon doesn't run as ordered, or a session that is down. Doesn't block.
     package var problem: String? { thread.problem }
 
     /// Queries the daemon.
@@ -118,6 +118,10 @@ package final class HostBGPDaemon: Sendable {
             } catch { run.supervisor.failedToStart("\(error)", now: now) }
         }
         if ends.isEmpty { throw GatewayError("no peer is in a network of the host: add one, or mark one as far") }
+        // Sessions get a few seconds to come up.
+        if run.supervisor.isWell(now: now), let peer = status().peers.first(where: { $0.state != "established" }) {
+            throw GatewayError("the session with \(peer.address) is down")
+        }
     }
 
     private func configuration(_ settings: HostBGP, _ prefixes: [Prefix], _ ends: [IPAddress: BirdPeers.LocalEnd])
