@@ -34,6 +34,7 @@ package struct HostPlan: Sendable {
     private(set) var egresses: [(egress: DesiredHostState.Egress, number: EgressID)] = []
     /// Workloads that see their clients' own addresses, by mark.
     private(set) var localTargets: [UInt32: Set<IPAddress>] = [:]
+    var vips = PublishedVIPs()
 
     var state: HostState { environment.state }
     var knownAddresses: [IPAddress] {
@@ -41,7 +42,8 @@ package struct HostPlan: Sendable {
     }
     private static let linkLocalGateway = IPAddress(high: 0xfe80 << 48, low: 1, family: .ipv6)
 
-    package init(_ desired: DesiredHostState, in environment: HostEnvironment) {
+    /// - Parameter previous: saves work, and doesn't affect the result.
+    package init(_ desired: DesiredHostState, in environment: HostEnvironment, after previous: HostPlan? = nil) {
         self.desired = desired
         self.environment = environment
         for attachment in desired.attachments { add(attachment) }
@@ -49,7 +51,7 @@ package struct HostPlan: Sendable {
         for nic in desired.nics { add(nic) }
         var taken: [(ports: PublishedPort, owner: String)] = []
         for published in desired.publishedTargets { add(published, &taken) }
-        if !desired.vips.isEmpty { addVIPs() }
+        if !desired.vips.isEmpty { addVIPs(after: previous) }
         issues += desired.unreachable.map {
             Issue(
                 subject: "\($0)", cause: "no network of \($0) can publish its ports",

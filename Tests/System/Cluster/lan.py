@@ -176,7 +176,9 @@ def main(*usual, on_request=()):
     scenes = {scene.__name__: scene for scene in (*usual, *on_request)}
     if "SELVAGE_ISOLATED" in os.environ:
         return play(scenes[names[0]], binary)
-    enter = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc", "--map-root-user"]
+    enter = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
+    if "REAL_ROOT" not in os.environ:
+        enter.append("--map-root-user")
     runs = {
         name: subprocess.Popen([*enter, sys.executable, "-B", sys.argv[0], binary, name], text=True, stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, env=os.environ | {"SELVAGE_ISOLATED": "1"})

@@ -148,6 +148,11 @@ def published(lan):
     check("clients limits who connects", shop.sees_client("w1", ROUTED) and nowhere(lan.router, ROUTED))
     shop.vip("node", ANY, port=30080, publish=True, hosts=["n2"])
     check("hosts limits who publishes", nowhere(lan.far, of_host(1), 30080) and shop.sees_client("w1", of_host(2), 30080))
+    shop.vip("lb", ["203.0.113.9", ON_LAN[0]], publish=True, announce=True)
+    lan.apply("tenants: { other: { bridges: { lan: { subnet: 203.0.113.0/24 } }, routers: { gw: { links: [{ bridge: lan }], outside: hosts } } } }")
+    twin = lan.container("n1", "twin", "other/lan", ips=["203.0.113.9"])
+    check("another tenant's workload may have an announced address", answers("far", twin, FAR[4], 80))
+    check("and reaches published VIPs", everywhere("w1", twin, ON_LAN[:1]))
     shop.vip("thief", ANY, port=7421, publish=True)
     check("the node keeps its own port", lan.alarm("n1", "published", "the node itself"))
     steady = [(lan.far, address, 80, socket.SOCK_DGRAM, 999) for address in ROUTED]
@@ -177,18 +182,18 @@ def objects(lan):
         plain = connect(lan.router, host_address(1), 7421)
         plain.settimeout(30)
         link.sock = context.wrap_socket(plain, server_hostname=host_address(1))
-        link.request("PUT", f"/v1/tenants/shop/{path}", json.dumps(body), {"Authorization": f"Bearer {key}", "Content-Type": "application/json"})
+        link.request("PUT", f"/v1/{path}", json.dumps(body), {"Authorization": f"Bearer {key}", "Content-Type": "application/json"})
         return link.getresponse().status
 
     own = {"router": "gw", "addresses": INNER, "port": 80, "pool": "first"}
-    check("a tenant creates a VIP", put("vips/own", own) == 201)
-    check("but doesn't publish it", put("vips/own", own | {"publish": True}) == 403)
-    stored = lan.get("n1", "/v1/tenants/shop/vips/lb-tcp")[1]
+    check("a tenant creates a VIP", put("vips/shop/own", own) == 201)
+    check("but doesn't publish it", put("vips/shop/own", own | {"publish": True}) == 403)
+    stored = lan.get("n1", "/v1/vips/shop/lb-tcp")[1]
     for change in {"port": 22}, {"addresses": [ROUTER[4]]}, {"healthPort": 901}:
-        check(f"nor changes {next(iter(change))} of a published one", put("vips/lb-tcp", stored | change) == 403)
-    check("except for its pool", put("vips/lb-tcp", stored | {"pool": "near"}) == 200)
-    router = lan.get("n1", "/v1/tenants/shop/routers/gw")[1]
-    check("hostBgp is for operators", put("routers/gw", router | {"hostBgp": {"as": 1, "peers": [{"address": ROUTER[4], "as": 2}]}}) == 403)
+        check(f"nor changes {next(iter(change))} of a published one", put("vips/shop/lb-tcp", stored | change) == 403)
+    check("except for its pool", put("vips/shop/lb-tcp", stored | {"pool": "near"}) == 200)
+    router = lan.get("n1", "/v1/routers/shop/gw")[1]
+    check("hostBgp is for operators", put("routers/shop/gw", router | {"hostBgp": {"as": "1", "peers": [{"address": ROUTER[4], "as": "2"}]}}) == 403)
 
 
 def arp_replies(lan, address):
@@ -339,6 +344,7 @@ def health(lan):
 
 
 def many(lan):
+    """Needs REAL_ROOT=1: in a user namespace, nft can't enlarge its netlink buffer."""
     shop = Shop(lan, 1)
     sh(lan.router, "ip route add 100.64.0.0/16 dev eth0")
     for number in range(10_000):
@@ -351,18 +357,19 @@ def many(lan):
     def cpu():
         return sum(map(int, pathlib.Path(f"/proc/{lan.processes['n1'].pid}/stat").read_text().split()[13:17])) / os.sysconf("SC_CLK_TCK")
 
-    def measure(what, kind, name, setting):
+    def measure(what, path, change):
+        body = lan.get("n1", path)[1]
         before, times = cpu(), []
         for number in range(20):
             started = time.monotonic()
-            lan.ask("n1", "set", kind, f"shop/{name}", f"{setting}={2000 + number}", "--wait")
+            assert lan.request("n1", "PUT", f"{path}?wait=true", body | change(2000 + number))[0] == 200
             times.append(time.monotonic() - started)
         median = statistics.median(times)
         check(f"{what}: {median * 1000:.0f} ms, with {(cpu() - before) * 50:.0f} ms of CPU for node and nft", median < timing.bound(1, 10))
 
-    measure("a change of an unrelated pool", "pool", "first", "members.1.port")
-    measure("of a VIP's pool", "pool", "p7", "members.1.port")
-    measure("of a VIP", "vip", "v0", "port")
+    measure("a change of an unrelated pool", "/v1/pools/shop/first", lambda port: {"members": members(1, port=port)})
+    measure("of a VIP's pool", "/v1/pools/shop/p7", lambda port: {"members": members(1, port=port)})
+    measure("of a VIP", "/v1/vips/shop/v0", lambda port: {"port": port})
     check("the changed VIP works", answers("w1", lan.far, "100.64.0.1", 2019))
 
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import HostSide
+import HostStack
 import TestSupport
 import Testing
 import Topology
@@ -120,6 +121,31 @@ private let addresses = (1...60).map { IPAddress(IPv4Address(bits: 0xc000_0264 +
         _ = readiness.update(topology) { _, _, _ in isHealthy }
         #expect(readiness.offers.values.map { [$0.working, $0.staying] } == [vips])
         #expect(readiness.endpoints == [900: endpoints])
+    }
+
+    @Test mutating func incrementalResultsEqualFreshOnes() throws {
+        var random = SplitMix64(seed: 1)
+        func pick(_ count: UInt64) -> UInt16 { UInt16(random.next() % count) }
+        var vip = try #require(topology.vips[DevicePath(tenant: "t", name: "http")])
+        let environment = HostEnvironment(HostState())
+        var (readiness, plan) = (VIPReadiness(host: "b"), HostPlan?.none)
+        for round in 0..<UInt16(100) {
+            for number in 0..<UInt16(6) where round % 10 == 0 || pick(3) == 0 {
+                // In every tenth round, each VIP takes another's port.
+                (vip.path, vip.port) = (DevicePath(tenant: "t", name: "v\(number)"), 1000 + (number + round / 10) % 6)
+                (vip.addresses, vip.entryPort) = ([addresses[Int(pick(3))]], 9000 + 8 * number)
+                (vip.isAnnounced, vip.healthPort, vip.externalPool) = (
+                    pick(3) > 0, 900 + pick(3), pick(2) == 0 ? "near" : nil
+                )
+                topology.vips[vip.path] = pick(4) == 0 ? nil : vip
+            }
+            let desired = DesiredHostState(topology, host: "b")
+            plan = HostPlan(desired, in: environment, after: plan)
+            #expect(plan?.network == HostPlan(desired, in: environment).network && plan?.announceable.isEmpty == false)
+            var fresh = VIPReadiness(host: "b")
+            _ = (fresh.update(topology) { _, _, _ in true }, readiness.update(topology) { _, _, _ in true })
+            #expect(readiness.offers == fresh.offers && readiness.endpoints == fresh.endpoints)
+        }
     }
 
     @Test mutating func anUnrelatedChangeReadsNoMember() {

@@ -2,7 +2,7 @@
 import Topology
 import Wire
 
-/// How well one host can serve the announced addresses and the health ports. Only pools that changed or have a monitor are read again.
+/// How well one host can serve the announced addresses and the health ports. Only changed VIPs, and those with changed or monitored pools, are read again.
 package struct VIPReadiness: Sendable {
     /// What the host offers for one address.
     package struct Offer: Sendable, Equatable {
@@ -13,10 +13,10 @@ package struct VIPReadiness: Sendable {
         package var staying: UInt16 = 0
     }
 
-    private struct Servers: Equatable {
-        var isLocalOnly = false
-        var staying: Set<IPAddress> = []
-        var leaving: Set<AddressFamily> = []
+    /// What one VIP adds to the results.
+    private struct Share {
+        var offers: [IPAddress: Offer] = [:]
+        var servers: [UInt16: Set<IPAddress>] = [:]
     }
 
     package static let maxAddresses = 4096
@@ -26,13 +26,15 @@ package struct VIPReadiness: Sendable {
     /// The number of servers, by health port.
     package private(set) var endpoints: [UInt16: Int] = [:]
     /// Addresses beyond ``maxAddresses``.
-    package private(set) var omitted = 0
+    package var omitted: Int { allOffers.count - offers.count }
 
     private let host: String
     private var vips = NamedTable<VIP>()
     private var pools = NamedTable<Pool>()
-    /// By pool and router.
-    private var servers: [DevicePath: [DevicePath: Servers]] = [:]
+    private var allOffers: [IPAddress: Offer] = [:]
+    /// The inner keys are VIPs.
+    private var offersByAddress: [IPAddress: [DevicePath: Offer]] = [:]
+    private var serversByPort: [UInt16: [DevicePath: Set<IPAddress>]] = [:]
 
     package init(host: String) { self.host = host }
 
@@ -42,60 +44,69 @@ package struct VIPReadiness: Sendable {
     package mutating func update(_ topology: Topology, isHealthy: (PoolMember, Pool, _ router: DevicePath) -> Bool)
         -> Bool
     {
-        var hasChanged = vips != topology.vips.announced
-        var due = pools.changes(to: topology.pools.all).union(topology.pools.monitored.keys)
-        (vips, pools) = (topology.vips.announced, topology.pools.all)
-        if hasChanged {
-            let before = exchange(&servers, with: [:])
-            for vip in vips.values where vip.isPublished(on: host) {
-                let known = before[vip.externalPoolPath]?[vip.routerPath]
-                servers[vip.externalPoolPath, default: [:]][vip.routerPath] = known ?? Servers()
-                if known == nil { due.insert(vip.externalPoolPath) }
-            }
+        let before = exchange(&vips, with: topology.vips.announced)
+        let duePools = exchange(&pools, with: topology.pools.all).changes(to: pools).union(
+            topology.pools.monitored.keys)
+        var due = before.changes(to: vips)
+        for pool in duePools {
+            due.formUnion(topology.vips.using(pool).filter { $0.externalPoolPath == pool }.map(\.path))
         }
+        var (addresses, ports) = (Set<IPAddress>(), Set<UInt16>())
         for path in due {
-            guard let users = servers[path], let pool = pools[path] else { continue }
-            for (router, before) in users {
-                let now = servers(of: pool) { isHealthy($0, pool, router) }
-                if now != before { hasChanged = true }
-                servers[path]?[router] = now
+            let versions = [before[path], vips[path]].compactMap { $0 }
+            let share = vips[path].map { self.share(of: $0, isHealthy) } ?? Share()
+            for address in versions.flatMap(\.addresses) where offersByAddress[address]?[path] != share.offers[address]
+            {
+                offersByAddress[address, default: [:]][path] = share.offers[address]
+                addresses.insert(address)
+            }
+            for port in versions.compactMap(\.healthPort) where serversByPort[port]?[path] != share.servers[port] {
+                serversByPort[port, default: [:]][path] = share.servers[port]
+                ports.insert(port)
             }
         }
-        if hasChanged { summarize() }
-        return hasChanged
+        if addresses.isEmpty, ports.isEmpty { return false }
+        summarize(addresses, ports)
+        return true
     }
 
-    private func servers(of pool: Pool, isHealthy: (PoolMember) -> Bool) -> Servers {
-        var found = Servers(isLocalOnly: pool.locality == .require)
-        for member in pool.members where member.state == .up && member.weight > 0 {
-            guard !found.isLocalOnly || member.isLocal(on: host), isHealthy(member) else { continue }
-            if member.isLeaving {
-                found.leaving.insert(member.address.family)
-            } else {
-                found.staying.insert(member.address)
-            }
+    private func share(of vip: VIP, _ isHealthy: (PoolMember, Pool, DevicePath) -> Bool) -> Share {
+        var share = Share()
+        guard vip.isPublished(on: host), let pool = pools[vip.externalPoolPath] else { return share }
+        let isAnywhere = pool.locality != .require
+        let members = pool.members.filter {
+            $0.state == .up && $0.weight > 0 && (isAnywhere || $0.isLocal(on: host))
+                && isHealthy($0, pool, vip.routerPath)
         }
-        return found
+        if let port = vip.healthPort { share.servers[port] = Set(members.filter { !$0.isLeaving }.map(\.address)) }
+        for address in vip.addresses where vip.isAnnounced && !address.isUnspecified {
+            let own = members.filter { $0.address.family == address.family }
+            share.offers[address] = Offer(
+                router: vip.routerPath, working: isAnywhere || !own.isEmpty ? 1 : 0,
+                staying: isAnywhere || own.contains { !$0.isLeaving } ? 1 : 0)
+        }
+        return share
     }
 
-    private mutating func summarize() {
-        offers = [:]
-        var checked: [UInt16: Set<IPAddress>] = [:]
-        for vip in vips.values where vip.isPublished(on: host) {
-            guard let found = servers[vip.externalPoolPath]?[vip.routerPath] else { continue }
-            if let port = vip.healthPort { checked[port, default: []].formUnion(found.staying) }
-            for address in vip.addresses where vip.isAnnounced && !address.isUnspecified {
-                var offer = offers[address] ?? Offer(router: vip.routerPath)
-                offer.router = min(offer.router, vip.routerPath)
-                let stays = !found.isLocalOnly || found.staying.contains { $0.family == address.family }
-                if stays { offer.staying += 1 }
-                if stays || found.leaving.contains(address.family) { offer.working += 1 }
-                offers[address] = offer
+    private mutating func summarize(_ addresses: Set<IPAddress>, _ ports: Set<UInt16>) {
+        for address in addresses {
+            let parts = offersByAddress[address, default: [:]].values
+            if parts.isEmpty { offersByAddress[address] = nil }
+            allOffers[address] = parts.map(\.router).min().map {
+                Offer(
+                    router: $0, working: parts.map(\.working).reduce(0, +), staying: parts.map(\.staying).reduce(0, +))
             }
         }
-        // A dual-stack server is a member in each family.
-        endpoints = checked.mapValues { all in max(all.count { $0.family == .ipv4 }, all.count { $0.family == .ipv6 }) }
-        omitted = max(0, offers.count - Self.maxAddresses)
-        if omitted > 0 { for address in offers.keys.sorted().suffix(omitted) { offers[address] = nil } }
+        for port in ports {
+            if serversByPort[port]?.isEmpty == true { serversByPort[port] = nil }
+            // A dual-stack server is a member in each family.
+            endpoints[port] = serversByPort[port].map { Set($0.values.joined()) }.map { all in
+                max(all.count { $0.family == .ipv4 }, all.count { $0.family == .ipv6 })
+            }
+        }
+        offers = allOffers
+        if offers.count > Self.maxAddresses {
+            for address in offers.keys.sorted().dropFirst(Self.maxAddresses) { offers[address] = nil }
+        }
     }
 }

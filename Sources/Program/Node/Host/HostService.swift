@@ -220,7 +220,7 @@ final class HostService: NodeService {
             var environment = environment(of: desired, state, &progress)
             environment.otherHosts = areOthersKnown ? others.all : nil
             let isSame = last?.desired == desired && last?.environment == environment
-            let plan = (isSame ? last : nil) ?? HostPlan(desired, in: environment)
+            let plan = (isSame ? last : nil) ?? HostPlan(desired, in: environment, after: last)
             agent.hostAddresses.withLock { $0 = others.addresses.merging([agent.host: plan.exposure.addresses]) { $1 } }
             let outcome = try reconciler.apply(plan.network, to: environment.state)
             latest.withLock { $0 = (plan, outcome) }
