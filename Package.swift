@@ -344,7 +344,7 @@ if let fuzzer {
             dependencies: [
                 "API", "Agent", "Consensus", "Datapath", "Diagnosis", "Editing", "Encryption", "Endpoints", "Fabric",
                 "Fields", "FlowState", "FlowTables", "Founding", "Gossip", "HostStack", "Hypervisors", "Machines",
-                "Manifest", "Names",
+                "HostSide", "Manifest", "Names",
                 "Netlink", "Neutron", "Node", "Reachability", "Simulation", "Store", "TLS", "TestSupport", "Topology",
                 "Wire", nioCore, nioEmbedded,
             ],

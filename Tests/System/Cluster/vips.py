@@ -14,7 +14,19 @@ import time
 import timing
 from checks import check, refused
 from cluster import wait_for
-from lan import FAR, ROUTER, answers, ask, connect, host_address, main, say, serve, sh, socket_at
+from lan import (
+    FAR,
+    ROUTER,
+    answers,
+    ask,
+    connect,
+    host_address,
+    main,
+    say,
+    serve,
+    sh,
+    socket_at,
+)
 
 KINDS = socket.SOCK_STREAM, socket.SOCK_DGRAM
 INNER = ["10.96.0.1", "fd00:96::1"]
