@@ -271,6 +271,7 @@ let unitTests: [Target] = [
     tests("Log", ["Wire"]),
     tests("Editing", ["Fields", "Machines", "Manifest", "Topology"]),
     tests("Hypervisors", ["Fields", "HostStack", "Machines", "Manifest", "Topology", "Wire"]),
+    tests("Kubernetes", ["Fabric", "Fields", "Machines", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Machines", ["Fields", "Topology", "Wire"]),
     tests("Manifest", ["Fields", "Topology", "Wire"]),
     tests("Names", ["Fabric", "Simulation", "Topology", "Wire"]),

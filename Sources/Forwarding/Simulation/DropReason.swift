@@ -54,6 +54,7 @@ package enum DropReason: String, Sendable, CaseIterable {
     case filtered = "dropped by a rule"
     /// Dropped by a rule that also notifies the sender.
     case filterRejected = "rejected by a rule"
+    case clientNotAllowed = "source is not among the VIP's clients"
     /// A machine in a security group sent from a MAC that isn't its port's.
     case spoofedMAC = "source MAC not the port's"
     /// A machine in a security group sent from an address that isn't its port's.

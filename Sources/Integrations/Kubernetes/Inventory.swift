@@ -5,7 +5,7 @@ import Wire
 struct Inventory: Sendable {
     var nodes: [String: NodeAddresses] = [:]
     var namespaces: [String: Namespace] = [:]
-    var services: [ResourceName: Service] = [:]
+    var services: [ResourceName: ServiceSpec] = [:]
     /// By namespace and name.
     private(set) var pods: [String: [String: Pod]] = [:]
     private(set) var policies: [String: [String: NetworkPolicy]] = [:]

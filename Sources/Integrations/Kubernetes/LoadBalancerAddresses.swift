@@ -15,7 +15,7 @@ struct LoadBalancerAddresses: Sendable {
 
     mutating func update(_ names: some Sequence<ResourceName>, in inventory: Inventory) {
         if ranges.isEmpty { return }
-        var waiting: [(name: ResourceName, service: Service, former: [IPAddress])] = []
+        var waiting: [(name: ResourceName, service: ServiceSpec, former: [IPAddress])] = []
         for name in names {
             let former = assigned.removeValue(forKey: name) ?? []
             taken.subtract(former)
@@ -50,7 +50,7 @@ struct LoadBalancerAddresses: Sendable {
     }
 
     private mutating func take(
-        _ candidates: [IPAddress], for name: ResourceName, _ service: Service, _ nodes: Set<IPAddress>
+        _ candidates: [IPAddress], for name: ResourceName, _ service: ServiceSpec, _ nodes: Set<IPAddress>
     ) {
         let requested = service.loadBalancer?.requested
         for address in candidates

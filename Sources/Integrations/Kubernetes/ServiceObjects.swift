@@ -18,7 +18,7 @@ struct ServiceObjects {
     }
 
     private let name: ResourceName
-    private let service: Service
+    private let service: ServiceSpec
     private let context: Context
     private(set) var pools: [Pool] = []
     private(set) var vips: [VIP] = []
@@ -28,7 +28,7 @@ struct ServiceObjects {
     static let maxPorts = 1024
     static let maxMembers = 32_768
 
-    init(_ name: ResourceName, _ service: Service, _ context: Context) {
+    init(_ name: ResourceName, _ service: ServiceSpec, _ context: Context) {
         (self.name, self.service, self.context) = (name, service, context)
         let external = granted(service.externalIPs)
         let balanced = context.assigned ?? granted(service.loadBalancer?.addresses ?? [])

@@ -96,7 +96,7 @@ package struct Translator: Sendable {
         staleNamespaces.formUnion(inventory.policies.keys)
     }
 
-    package mutating func update(service name: ResourceName, _ service: Service?) {
+    package mutating func update(service name: ResourceName, _ service: ServiceSpec?) {
         inventory.services[name] = service
         staleServices.insert(name)
     }

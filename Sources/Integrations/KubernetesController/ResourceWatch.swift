@@ -33,7 +33,7 @@ final class ResourceWatch: Sendable {
             feed("/api/v1/namespaces", { Namespace($0) }, { $0.update(namespace: $1.name, $2) }),
             feed("/apis/networking.k8s.io/v1/networkpolicies", { NetworkPolicy($0) }, { $0.update(policy: $1, $2) }),
             feed("/api/v1/nodes", { NodeAddresses($0) }, { $0.update(node: $1.name, $2) }),
-            feed("/api/v1/services", { Service($0) }, { $0.update(service: $1, $2) }),
+            feed("/api/v1/services", { ServiceSpec($0) }, { $0.update(service: $1, $2) }),
             feed("/apis/discovery.k8s.io/v1/endpointslices", { EndpointSlice($0) }, { $0.update(slice: $1, $2) }),
         ]
         let outbox = Outbox(client)

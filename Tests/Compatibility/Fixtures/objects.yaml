@@ -276,13 +276,40 @@ tenants:
             peers: [{ address: 100.64.9.2, as: 65000 }]
 
   home:
-    pools: { www: { members: [10.0.1.11] } }
+    kubernetes:
+      kubeconfig: /etc/selvage/home.conf
+      bridge: web
+      hosts: [h1]
+      serviceNetworks: [10.96.0.0/16]
+      hostPorts: [30000-32767]
+      externalAddresses: [203.0.113.64/28]
+      loadBalancerAddresses: [192.0.2.100-192.0.2.110]
+      retired: true
+    chains: { near: [{ sender: same-host, action: accept }, { sender: same-port, action: accept }] }
+    pools:
+      www: { members: [10.0.1.11] }
+      local: { locality: require, members: [{ address: 10.0.1.11, host: h1, leaving: true }] }
+    vips:
+      dns: { router: gw, address: 10.96.0.10, protocol: udp, port: 53, pool: www }
+      signals: { router: gw, address: 10.96.0.10, protocol: sctp, port: 2905, pool: www }
+      public:
+        router: gw
+        address: 192.0.2.100
+        port: 443
+        pool: www
+        clients: [198.51.100.0/24]
+        publish: true
+        hosts: [h1]
+        externalPool: local
+        announce: true
+        healthPort: 30443
     bridges:
       web:
         subnet: 10.0.1.0/24
         sshKeys: [ssh-ed25519 AAAA all]
         userData: "#cloud-config\n"
         ports:
+          client: { egress: near }
           vm: { aliases: [db], hostname: vm.example.org, sshKeys: [ssh-ed25519 BBBB own], userData: "#!/bin/sh\n" }
       lan: { ports: { h1: { host: h1, card: eth0 } } }
     routers:
@@ -290,6 +317,7 @@ tenants:
         links: [{ bridge: web }]
         near: true
         outside: hosts
+        hostBgp: { as: 65001, peers: [{ address: 192.0.2.254, as: 65000 }] }
         reach:
           - 10.20.0.0/24
           - { to: 192.0.2.11, protocol: tcp, port: [22, 80-89] }

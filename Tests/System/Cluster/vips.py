@@ -200,7 +200,7 @@ def objects(lan):
     own = {"router": "gw", "addresses": INNER, "port": 80, "pool": "first"}
     check("a tenant creates a VIP", put("vips/shop/own", own) == 201)
     check("but doesn't publish it", put("vips/shop/own", own | {"publish": True}) == 403)
-    stored = lan.get("n1", "/v1/vips/shop/lb-tcp")[1]
+    stored = lan.get("n1", "/v1/vip-objects/shop/lb-tcp")[1]
     for change in {"port": 22}, {"addresses": [ROUTER[4]]}, {"healthPort": 901}:
         check(f"nor changes {next(iter(change))} of a published one", put("vips/shop/lb-tcp", stored | change) == 403)
     check("except for its pool", put("vips/shop/lb-tcp", stored | {"pool": "near"}) == 200)
@@ -381,7 +381,7 @@ def many(lan):
 
     measure("a change of an unrelated pool", "/v1/pools/shop/first", lambda port: {"members": members(1, port=port)})
     measure("of a VIP's pool", "/v1/pools/shop/p7", lambda port: {"members": members(1, port=port)})
-    measure("of a VIP", "/v1/vips/shop/v0", lambda port: {"port": port})
+    measure("of a VIP", "/v1/vip-objects/shop/v0", lambda port: {"port": port})
     check("the changed VIP works", answers("w1", lan.far, "100.64.0.1", 2019))
 
 

@@ -28,9 +28,9 @@ class Application:
     def revisions(self):
         """The revision of each object that stands for the Service or for b."""
         origins = f"service:default/{self.service.name}", "pod:default/b"
-        found = {(kind, name): item["revision"] for kind in ("vips", "pools", "ports")
+        found = {(kind, name): item["revision"] for kind in ("vip-objects", "pools", "ports")
                  for name, item in self.k.testbed.selvage.objects(kind).items() if item.get("origin") in origins}
-        assert {kind for kind, _ in found} == {"vips", "pools", "ports"}, f"objects with the origins {origins} are missing: {found}"
+        assert {kind for kind, _ in found} == {"vip-objects", "pools", "ports"}, f"objects with the origins {origins} are missing: {found}"
         return found
 
     def expect_untouched(self, before):
@@ -128,9 +128,10 @@ def drift(k):
     app, selvage = Application(k), k.testbed.selvage
     names = dict(app.revisions().keys())
     assert "outbound" in selvage.objects("ports")[names["ports"]], "the port of b has no chain to remove"
-    for kind, command in ("vips", ["delete", "vip"]), ("pools", ["set", "pool", "members="]), ("ports", ["set", "port", "outbound="]):
-        selvage.ask("n1", *command[:2], names[kind], *command[2:], "--wait")
-        app.expect_working(f"the controller repairs `selvage {' '.join(command)}`")
+    for kind, method, body in ("vip-objects", "DELETE", None), ("pools", "PATCH", {"members": []}), ("ports", "PATCH", {"outbound": None}):
+        status, reply = selvage.request("n1", method, f"/v1/{kind}/{names[kind]}?wait=true", body)[:2]
+        assert status in (200, 204), reply
+        app.expect_working(f"the controller repairs {method} {names[kind]}")
 
 
 @scene(*SELVAGE)

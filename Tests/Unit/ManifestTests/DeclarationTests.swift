@@ -15,7 +15,7 @@ import Wire
 
     /// Only the API has these.
     private static let bindingKeys = [
-        "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes",
+        "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes", "origin",
     ]
 
     init() throws {
@@ -23,7 +23,8 @@ import Wire
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
         // Fields and kinds that manifests don't have.
         let container: Value = [
-            "owner": "cni", "host": "h1", "interface": "sv1", "keep": .integer(60), "container": "c1",
+            "owner": "cni", "origin": "pod:default/b", "host": "h1", "interface": "sv1", "keep": .integer(60),
+            "container": "c1",
             "originalName": "quiet/old", "hostRoutes": ["10.96.0.0/12"],
             "guest": ["id": "incus 1", "name": "b", "host": "h1", "interface": "veth1", "deletedAt": .integer(9)],
             "next": ["host": "h2", "interface": "sv1"],

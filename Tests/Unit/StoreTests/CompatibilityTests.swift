@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Foundation
+import Store
 import TestSupport
 import Testing
 import Topology
 import Wire
 
-@testable import Store
+@testable import Manifest
 
 /// What a version wrote every later one reads, and makes the same state of.
 ///
@@ -257,16 +258,41 @@ import Wire
 
     /// A host's attachment with routes.
     private static var commandsOfFormat13: [Transaction] {
-        let nodes = [1, 21, 22].map { (number: UInt64) in
-            NodeRecord(
-                id: NodeID(number), name: "n\(number)", role: .voter, peerAddress: "192.0.2.\(number):7420",
-                apiAddress: "192.0.2.\(number):7421", version: "0.5.0", format: 13)
-        }
         var port = Port(path: PortPath(device: DevicePath(tenant: "guests", name: "lan"), name: "n1"), kind: .bridge)
         port.owner = Port.attachmentOwner
         port.hostRoutes = ["10.96.0.0/12", "fd00:96::/108"].compactMap { try? Prefix(parsing: $0) }
-        let operations: [[Transaction.Operation]] = [nodes.map { .putNode($0) }, [.setFormat(13)], [.put(.port(port))]]
+        let operations: [[Transaction.Operation]] = upgrade(to: 13) + [[.put(.port(port))]]
         return operations.map { Transaction(time: 2400, operations: $0) }
+    }
+
+    /// VIP objects, owners, an egress chain and a Kubernetes cluster.
+    private static var commandsOfFormat14: [Transaction] {
+        let manifest = """
+            tenants:
+              k8s:
+                kubernetes: { kubeconfig: /k8s.conf, serviceNetworks: 10.96.0.0/16, hostPorts: 30000-32767, loadBalancerAddresses: 192.0.2.96/28 }
+                chains: { out: [{ sender: same-port, action: accept }] }
+                bridges: { pods: { subnet: 10.244.0.0/16, ports: { a: { egress: out } } } }
+                routers: { gw: { links: [{ bridge: pods }], outside: hosts, hostBgp: { as: 65001, peers: [{ address: 192.0.2.254, as: 65000 }] } } }
+                pools: { web: { members: [{ address: 10.244.0.5, host: n1, leaving: true }] } }
+                vips:
+                  web: { router: gw, address: 192.0.2.100, port: 80, pool: web, publish: true, announce: true, healthPort: 30000, clients: 10.0.0.0/8 }
+            """
+        var topology = (try? ManifestReader.read(manifest, file: "14").topology) ?? Topology()
+        topology.pools[DevicePath(tenant: "k8s", name: "web")]?.ownership = Ownership(
+            owner: "kubernetes", origin: "service:default/web")
+        let objects = topology.keys.filter { $0.tenant != nil }.sorted().compactMap { topology[$0] }
+        precondition(!objects.isEmpty, "the manifest is invalid")
+        return (upgrade(to: 14) + [objects.map { .put($0) }]).map { Transaction(time: 2500, operations: $0) }
+    }
+
+    private static func upgrade(to format: UInt8) -> [[Transaction.Operation]] {
+        let nodes = [1, 21, 22].map { (number: UInt64) in
+            NodeRecord(
+                id: NodeID(number), name: "n\(number)", role: .voter, peerAddress: "192.0.2.\(number):7420",
+                apiAddress: "192.0.2.\(number):7421", version: "0.5.0", format: format)
+        }
+        return [nodes.map { .putNode($0) }, [.setFormat(format)]]
     }
 
     private static func entries(_ version: Int) -> [Entry] {
@@ -282,7 +308,7 @@ import Wire
         let formats = [
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
-            (11, commandsOfFormat11), (12, commandsOfFormat12), (13, commandsOfFormat13),
+            (11, commandsOfFormat11), (12, commandsOfFormat12), (13, commandsOfFormat13), (14, commandsOfFormat14),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -322,7 +348,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -346,7 +372,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]) func `this version still writes what earlier ones wrote`(
         _ version: Int
     )
         throws

@@ -35,7 +35,7 @@ extension Simulator {
         }
         guard vip.clients.isEmpty || vip.clients.contains(where: { readSource(in: $0) }) else {
             if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't among its clients") }
-            drop(.filtered, at: place.inPort)
+            drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }
         let isExternal = isEntry && vip.externalPool != vip.pool && !readSource(in: Transit.network(address.family))

@@ -87,7 +87,8 @@ extension VIP: TenantObject, OwnableObject {
         )
         .needs("publish").changed(by: .operatorsSet),
         Field("entryPort", \.entryPort, .number(0...65_535), "Its port between hosts and router. Not read").only(
-            in: .api),
+            in: .api
+        ).written { vip, _ in vip.isPublished },
     ]
 
     package var assignedKey: UInt32? {

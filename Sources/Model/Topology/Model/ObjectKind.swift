@@ -88,8 +88,8 @@ package final class ObjectKind: Sendable, Hashable {
     /// The newest command format that the kind or one of its fields needs.
     package var newestFormat: UInt8 { type.keys.reduce(since) { max($0, $1.newestFormat) } }
 
-    /// As in `port-groups`.
-    package var plural: String { name + "s" }
+    /// As in `port-groups`. `/v1/vips` is a released table, which also has the VIPs of routers' lists.
+    package var plural: String { self == VIP.kind ? "vip-objects" : name + "s" }
     /// As in `PortGroup`.
     package var title: String { name.split(separator: "-").map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined() }
     /// As in `portGroup`.

@@ -4,7 +4,7 @@ import Topology
 import Wire
 
 /// A Service that needs forwarding.
-package struct Service: Sendable, Equatable {
+package struct ServiceSpec: Sendable, Equatable {
     struct Port: Sendable, Equatable {
         var port: NamedPort
         var nodePort: UInt16?
@@ -56,7 +56,7 @@ package struct Service: Sendable, Equatable {
     }
 }
 
-extension Service.LoadBalancer {
+extension ServiceSpec.LoadBalancer {
     fileprivate init(_ spec: Value, status: Value) {
         isOurs = [nil, "selvage"].contains(spec["loadBalancerClass"]?.text)
         requested = spec["loadBalancerIP"]?.address
