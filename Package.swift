@@ -196,6 +196,14 @@ let integrationsLayer: [Target] = [
         ], small),
     target(
         "Integrations/Hypervisors", ["Client", "Fields", "HostStack", "Linux", "Machines", "Topology", "Wire"], small),
+    .target(name: "CPod", path: "Sources/Integrations/CPod", cSettings: strictC),
+    target(
+        "Integrations/KubernetesLifecycle",
+        [
+            "Answers", "CLinux", "CPod", "Client", "Consensus", "Controllers", "Endpoints", "Fields", "Founding",
+            "Kubernetes", "KubernetesController", "Linux", "Log", "Machines", "Manifest", "Store", "TLS", "Topology",
+            "Wire",
+        ], small),
     target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
     target(
         "Integrations/OpenStack",
@@ -215,7 +223,7 @@ let programLayer: [Target] = [
             "Gossip", "Health", "HostSide", "HostStack", "Hypervisors", "Kubernetes", "KubernetesController", "Linux",
             "Log", "Machines", "Names", "Netlink",
             "Neutron", "OpenStack", "Reachability", "Runtimes", "SQLite", "Simulation", "Store", "TLS", "Topology",
-            "Wire", hashTrees, nioCore,
+            "Wire", "KubernetesLifecycle", hashTrees, nioCore,
         ], small),
     target(
         "Program/Lab",
@@ -236,7 +244,7 @@ let programLayer: [Target] = [
         name: "selvage",
         dependencies: [
             "Answers", "Command", "Datapath", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest", "Node",
-            "Runtimes", "Store", argumentParser,
+            "KubernetesLifecycle", "Runtimes", "Store", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone),
 ]
@@ -268,6 +276,12 @@ let unitTests: [Target] = [
     tests("HTTP", ["TLS", nioCore, nioEmbedded, nioHTTP]),
     tests("Health", ["FlowTables", "Topology"]),
     tests("HostSide", ["Fields", "HostStack", "Machines", "Netlink", "Topology", "Wire"]),
+    tests(
+        "KubernetesLifecycle",
+        [
+            "Answers", "Consensus", "Endpoints", "Fields", "Kubernetes", "KubernetesController", "Machines", "Store",
+            "TLS", "Topology", "Wire", nioCore, nioPosix,
+        ]),
     tests("Log", ["Wire"]),
     tests("Editing", ["Fields", "Machines", "Manifest", "Topology"]),
     tests("Hypervisors", ["Fields", "HostStack", "Machines", "Manifest", "Topology", "Wire"]),

@@ -8,6 +8,11 @@ package enum Plugins {
     package static func run(_ arguments: [String], version: String) async -> Int32? {
         let rest = Array(arguments.dropFirst())
         if arguments.first?.split(separator: "/").last == "mm-ctl" { return await MidoNetControl.run(rest) }
+        if arguments.first?.split(separator: "/").last == "loopback", let command = environment("CNI_COMMAND"),
+            command != "VERSION"
+        {
+            return LoopbackPlugin.run(command)
+        }
         if rest.isEmpty, let command = environment("CNI_COMMAND") { return await CNIPlugin.run(command) }
         if arguments.first?.contains("netavark") == true, ["info", "create", "setup", "teardown"].contains(rest.first) {
             return await NetavarkPlugin.run(rest, version: version)

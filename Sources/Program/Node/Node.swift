@@ -13,6 +13,7 @@ import Glibc
 import HostSide
 import HostStack
 import KubernetesController
+import KubernetesLifecycle
 import Linux
 import Names
 import Netlink
@@ -100,7 +101,8 @@ package final class Node: Sendable {
             refusals: reports.refusals, hostThread: hostThread, applier: applier, host: host, boundary: boundary,
             hostBridges: hostBridges,
             flowState: flowState, stateKeys: stateKeys, encryption: encryption, reports: reports, examiner: examiner,
-            openStack: OpenStackService(replica: replica))
+            openStack: OpenStackService(replica: replica),
+            admission: try configuration.kubernetesAPIServer.map { Admission(try ChartPod(apiServer: $0)) })
         server = APIServer(
             responder, foreign: [DockerAPI(responder), NeutronAPI(responder), KeystoneAPI(replica)],
             tls: try certificates.apiContext(replica.timeOfDay))
@@ -124,6 +126,7 @@ package final class Node: Sendable {
                 replica: replica, rpc: rpc, file: identityFile, hostThread: hostThread,
                 isEnabled: configuration.followsAddress, restart: { context.onRestart.closure?() }),
             CaptureController(captures: agent.captures, runtime: runtime),
+            try ChartPodService(responder, runtime: runtime),
             DigestController(name: name, replica: replica, rpc: rpc) {
                 try await replica.status().digests.map { ($0.index, $0.digest.description) }
             },

@@ -48,6 +48,7 @@ struct NodeCommand: AsyncParsableCommand {
     var logFormat = LogFormat.text
     @Option(help: "Daily snapshots that a voter keeps in its directory; 0 turns them off.")
     var keepSnapshots = 7
+    @Option(help: .hidden) var kubernetesApiServer: String?
     @Option(help: .hidden) var snapshotSeconds: UInt16?
     @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
     @Option(help: .hidden) var tunnelKeyMilliseconds: UInt32?
@@ -76,6 +77,7 @@ struct NodeCommand: AsyncParsableCommand {
         var configuration = NodeConfiguration(directory: NodeDirectory(data), socket: socket)
         configuration.datapath = datapath
         configuration.followsAddress = followAddress
+        configuration.kubernetesAPIServer = kubernetesApiServer
         configuration.threads = threads
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds

@@ -58,8 +58,6 @@ package struct KubernetesClient: Sendable {
         }
     }
 
-    static func parse(_ bytes: [UInt8]) throws -> Value { try Value(json: bytes) }
-
     func request<Output>(
         _ method: String, _ path: String, body: Value? = nil, type: String = "application/json",
         timeoutSeconds: Int64 = 15, read: (StreamingResponse) async throws -> Output

@@ -5,6 +5,7 @@ import Consensus
 import Endpoints
 import Fields
 import Founding
+import KubernetesLifecycle
 import Log
 import Store
 import TLS
@@ -59,6 +60,9 @@ extension NodeResponder {
             throw APIError(
                 422, "invalid", "Invalid object",
                 "name, peerAddress, apiAddress (address:port) and tunnelAddress must be valid")
+        }
+        if let admission, request.token == Admission.tokenID {
+            return try await join(admit(request, token: secret, admission), by: caller)
         }
         Log.cluster.debug(
             "join requested", metadata: ["peer": "\(request.name)", "address": "\(request.peerAddress.prefix(300))"])

@@ -8,6 +8,7 @@ import Endpoints
 import Fields
 import Founding
 import Gossip
+import KubernetesLifecycle
 import Linux
 import Log
 import Runtimes
@@ -36,6 +37,8 @@ struct NodeResponder: NodeInterface {
     let reports: any ReportSource
     let examiner: NodeExaminer
     let openStack: OpenStackService
+    /// `nil` unless the node is a pod of the Helm chart.
+    let admission: Admission?
 
     var name: String { identity.name }
 

@@ -1,0 +1,80 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: selvage
+  namespace: {{ .Release.Namespace }}
+  labels: { app.kubernetes.io/name: selvage }
+spec:
+  selector:
+    matchLabels: { app.kubernetes.io/name: selvage }
+  # The new pod takes over from the old one, which stays until the new pod has been ready for this long.
+  minReadySeconds: 5
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: {{ ternary "100%" "1" .Values.cleanup }}
+      maxUnavailable: 0
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: selvage }
+    spec:
+      serviceAccountName: selvage
+      priorityClassName: system-node-critical
+      hostNetwork: true
+      dnsPolicy: Default
+      enableServiceLinks: false
+      nodeSelector: { kubernetes.io/os: linux }
+      tolerations:
+        - operator: Exists
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{ toJson . }}
+      {{- end }}
+      containers:
+        # No ports are declared, because they would keep the second pod of an update off the node.
+        - name: selvage
+          image: {{ .Values.image | default (printf "localhost/selvage:%s" .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          command:
+            - selvage
+            - kubernetes
+            - supervise
+            - {{ required "set apiServer to a URL that the hosts reach without a Service, such as https://192.0.2.1:6443" .Values.apiServer | quote }}
+            {{- if .Values.cleanup }}
+            - --cleanup
+            {{- end }}
+            - --
+            - --datapath={{ .Values.datapath }}
+            - --log-level={{ .Values.logLevel }}
+          env:
+            - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+          securityContext: { privileged: true, readOnlyRootFilesystem: true }
+          resources: {{ toJson .Values.resources }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          # There is no liveness probe: the first process ends the container if the node is stuck.
+          readinessProbe:
+            exec: { command: [test, -e, /run/ready] }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          volumeMounts:
+            - { name: run, mountPath: /run }
+            - { name: tmp, mountPath: /tmp }
+            - { name: sockets, mountPath: /run/selvage }
+            - { name: data, mountPath: /var/lib/selvage }
+            - { name: cni-bin, mountPath: /opt/cni/bin }
+            - { name: cni-conf, mountPath: /etc/cni/net.d }
+            - { name: join-token, mountPath: /var/run/secrets/selvage, readOnly: true }
+            # For the host's nft. Without propagation, the pod would keep other pods' volumes mounted.
+            - { name: host, mountPath: /host, readOnly: true, mountPropagation: HostToContainer }
+      volumes:
+        - { name: run, emptyDir: { medium: Memory } }
+        - { name: tmp, emptyDir: { medium: Memory } }
+        - { name: sockets, hostPath: { path: /run/selvage, type: DirectoryOrCreate } }
+        - { name: data, hostPath: { path: {{ quote .Values.dataDir }}, type: DirectoryOrCreate } }
+        - { name: cni-bin, hostPath: { path: {{ quote .Values.cni.binDir }}, type: DirectoryOrCreate } }
+        - { name: cni-conf, hostPath: { path: {{ quote .Values.cni.confDir }}, type: DirectoryOrCreate } }
+        - { name: host, hostPath: { path: /, type: Directory } }
+        - name: join-token
+          projected:
+            sources:
+              - serviceAccountToken: { path: token, audience: selvage, expirationSeconds: 600 }

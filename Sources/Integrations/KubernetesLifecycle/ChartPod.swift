@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Founding
+import Glibc
+import KubernetesController
+
+/// The pod of the Helm chart that this process runs in. Names and paths match `Packaging/helm/selvage`.
+package struct ChartPod: Sendable {
+    let client: KubernetesClient
+    let nodeName: String
+    let namespace: String
+
+    package static let tenant = "kubernetes"
+    package static let directory = NodeDirectory(NodeDirectory.standard)
+    /// A directory of the host, which all pods of the chart on that host share.
+    static let runDirectory = "/run/selvage"
+    package static let socket = runDirectory + "/selvage.sock"
+    /// The readiness probe tests for this file. A request to the node would be answered by the previous pod, too.
+    private static let readyFile = "/run/ready"
+    static let joinTokenFile = "/var/run/secrets/selvage/token"
+
+    package init(apiServer: String) throws {
+        guard let node = getenv("NODE_NAME"), let namespace = getenv("POD_NAMESPACE") else {
+            throw NodeError("NODE_NAME or POD_NAMESPACE isn't set", "run this in a pod of the Helm chart")
+        }
+        client = try KubernetesClient(inCluster: apiServer)
+        (nodeName, self.namespace) = (String(cString: node), String(cString: namespace))
+    }
+
+    var configMaps: String { "/api/v1/namespaces/\(namespace)/configmaps" }
+
+    static func setReady(_ isReady: Bool) {
+        if isReady { close(open(readyFile, O_CREAT | O_CLOEXEC, 0o600)) } else { unlink(readyFile) }
+    }
+
+    func clusterInfo() async throws -> ClusterInfo? {
+        try await client.find("\(configMaps)/\(ClusterInfo.name)").map(ClusterInfo.init)
+    }
+
+    /// Creates the ConfigMap, or replaces the version that was read. Fails with status 409 if another writer was faster.
+    func write(_ info: ClusterInfo) async throws {
+        let isNew = info.resourceVersion == nil
+        try await client.send(
+            isNew ? "POST" : "PUT", configMaps + (isNew ? "" : "/\(ClusterInfo.name)"), body: info.configMap)
+    }
+
+    func node(_ name: String) async throws -> KubernetesNode? {
+        try await client.find("/api/v1/nodes/\(name)").map(KubernetesNode.init)
+    }
+
+    /// Sets the annotation and the `NetworkUnavailable` condition of this pod's Node.
+    func patchNode(cluster: Value, condition: Value) async throws {
+        try await client.send(
+            "PATCH", "/api/v1/nodes/\(nodeName)/status",
+            body: [
+                "metadata": ["annotations": [KubernetesNode.annotation: cluster]],
+                "status": ["conditions": [condition.merging(["type": "NetworkUnavailable"])]],
+            ], type: "application/strategic-merge-patch+json")
+    }
+}

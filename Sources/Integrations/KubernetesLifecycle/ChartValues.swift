@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Founding
+import Machines
+import Manifest
+import Topology
+import Wire
+
+/// The chart's cluster-wide values. They are in a ConfigMap, so old and new pods agree on them during a rolling update.
+struct ChartValues: Sendable, Equatable {
+    static let name = "selvage-config"
+    private let values: Value
+
+    init(_ configMap: Value) {
+        values = (try? Value(json: Array((configMap["data"]?["values.json"]?.text ?? "").utf8))) ?? .null
+    }
+
+    /// `nil`: unchanged.
+    var encrypts: Bool? { values["encrypt"]?.text.flatMap { Bool($0) } }
+    var serviceNetworks: [String] { values["serviceNetworks"]?.items.compactMap(\.text) ?? [] }
+    /// `nil`: never.
+    var finishUpgradeSeconds: Int64? {
+        milliseconds(in: values["finishUpgradeAfter"]?.text ?? "").map { Int64($0 / 1000) }
+    }
+
+    /// Creates the tenant's objects, and updates the fields that follow from the values. Operators own the other fields.
+    ///
+    /// - Returns: the values that can't take effect.
+    func apply(to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress]) throws -> [Problem] {
+        let (tenant, current) = (ChartPod.tenant, edit.base)
+        let wanted = try objects(serviceNetworks: serviceNetworks)
+        guard var cluster = wanted.kubernetesCluster(of: tenant), let bridge = wanted.bridges[cluster.bridge],
+            let wantedRouter = wanted.routers[DevicePath(tenant: tenant, name: "gw")]
+        else { return [] }
+        var problems: [Problem] = []
+        cluster.settings.kubeconfig = nil
+        cluster.ownership.owner = KubernetesCluster.owner
+        edit.put(cluster)
+
+        if current.settings[tenant] == nil {
+            var settings = TenantSettings(name: tenant)
+            for limit in TenantSettings.Limit.allCases where limit.standard == nil {
+                settings.limits[limit] = TenantSettings.largestLimit
+            }
+            edit.put(settings)
+        }
+        if var zone = current.zones["default"] {
+            zone.encrypts = encrypts ?? zone.encrypts
+            zone.underlayMTU = values["mtu"]?.text.flatMap { Int($0) } ?? zone.underlayMTU
+            edit.put(zone)
+        }
+
+        if current.bridges[bridge.path] == nil { edit.put(bridge) }
+        if let subnets = current.bridges[bridge.path]?.subnets, Set(subnets) != Set(bridge.subnets) {
+            problems.append(
+                Problem(
+                    "podNetworks",
+                    "differs from the networks in use, \(subnets.map(\.description).joined(separator: ", "))",
+                    remedy: "restore the value; other networks need a cleanup and a new installation"))
+        } else if !current.ports.linked(of: bridge.path).contains(where: { $0.peer?.device == wantedRouter.path }) {
+            for case let port? in wanted.keys(of: Port.kind).map({ wanted[$0] }) { edit.put(port.content) }
+        }
+
+        var router = current.routers[wantedRouter.path] ?? wantedRouter
+        (router.outside, router.hostBGP) = (.hosts, wantedRouter.hostBGP)
+        let reach = wantedRouter.reach + Self.reach(for: nodeAddresses, besides: wantedRouter.reach)
+        router.reach = Array(reach.prefix(Outside.mostEntries))
+        if reach.count > Outside.mostEntries {
+            problems.append(
+                Problem(
+                    "reach",
+                    "would need \(reach.count) of \(Outside.mostEntries) entries, so pods can't reach all nodes",
+                    remedy: "add the nodes' networks to this value"))
+        }
+        func routes(_ cluster: KubernetesCluster?) -> [Route] {
+            (cluster?.settings.serviceNetworks ?? []).map { Route(destination: $0, nextHop: .reject) }
+        }
+        let obsolete = Set(routes(current.kubernetesCluster(of: tenant))).subtracting(routes(cluster))
+        router.routes =
+            router.routes.filter { !obsolete.contains($0) } + routes(cluster).filter { !router.routes.contains($0) }
+        edit.put(router)
+        return problems
+    }
+
+    private static func reach(for addresses: [IPAddress], besides given: [Reach]) -> [Reach] {
+        Set(addresses).filter { address in !given.contains { $0.transport == nil && $0.network.contains(address) } }
+            .sorted().map {
+                var reach = Reach.blank
+                reach.network = Prefix($0, length: $0.family.width)
+                return reach
+            }
+    }
+
+    /// Reads the values as a manifest, so that they have its syntax and its validation.
+    private func objects(serviceNetworks: [String]) throws -> Topology {
+        let balancer = values["loadBalancer"] ?? .null
+        var router: Value = ["links": [["bridge": "pods"]], "outside": "hosts", "reach": values["reach"] ?? []]
+        if balancer["bgp"]?["peers"]?.items.isEmpty == false { router["hostBgp"] = balancer["bgp"] }
+        let tenant: Value = [
+            "kubernetes": [
+                // Manifests must name a file.
+                "kubeconfig": "/", "serviceNetworks": .array(serviceNetworks.map(Value.string)),
+                "hostPorts": ["1-65535"],
+                "externalAddresses": ["0.0.0.0/0", "::/0"], "loadBalancerAddresses": balancer["addresses"] ?? [],
+            ],
+            "bridges": ["pods": ["subnet": values["podNetworks"] ?? []]], "routers": ["gw": router],
+        ]
+        do {
+            return try ManifestReader.read(
+                "", file: "", assumesCluster: true, parsed: ["tenants": [ChartPod.tenant: tenant]]
+            ).topology
+        } catch {
+            throw NodeError(
+                error.items.prefix(3).map { "\($0.object): \($0.reason)" }.joined(separator: "; "),
+                error.items.first?.remedy ?? "")
+        }
+    }
+}

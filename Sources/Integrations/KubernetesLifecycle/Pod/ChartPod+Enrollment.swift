@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import Client
+import Fields
+import Founding
+import Glibc
+import KubernetesController
+import Linux
+import Log
+import Store
+import TLS
+import Wire
+
+extension ChartPod {
+    /// Bootstraps a cluster or joins one, and retries until the directory has the files of a member.
+    package func enroll() async throws {
+        // kubelet creates the directory readable for all.
+        chmod(Self.directory.path, 0o700)
+        var (reported, pause) = ("", Duration.milliseconds(250))
+        while true {
+            do { return try await enrollOnce() } catch {
+                if exchange(&reported, with: "\(error)") != reported {
+                    Log.kubernetes.warning("waiting to join: \(error)")
+                }
+                try await Task.sleep(for: pause)
+                pause = min(pause * 1.5, .seconds(5))
+            }
+        }
+    }
+
+    /// Removes the CNI plugin, the node's data, and what pods have stored in Kubernetes.
+    package func cleanUp() async throws {
+        CNIFiles.remove()
+        try Self.directory.erasePodFiles()
+        try await patchNode(cluster: .null, condition: ["$patch": "delete"])
+        // Each pod does this after its node has stopped, so no leader creates the ConfigMap again after the last.
+        do { try await client.send("DELETE", "\(configMaps)/\(ClusterInfo.name)") } catch let error as KubernetesError
+            where error.status == 404
+        {}
+        Log.kubernetes.info("removed Selvage from this host")
+    }
+
+    private func enrollOnce() async throws {
+        let directory = Self.directory
+        if directory.podPhase == .leaving { try directory.setAside() }
+        if directory.podPhase == .member, directory.isInUse { return }
+        guard let own = try await node(nodeName), let address = own.tunnelAddress else {
+            throw NodeError("Node \(nodeName) has no address", "check kubelet's --node-ip")
+        }
+        let host = address.family == .ipv6 ? "[\(address)]" : "\(address)"
+        let member = Founding.Node(
+            name: own.host, peerAddress: "\(host):7420", apiAddress: "\(host):7421", tunnelAddress: "\(address)")
+        guard let info = try await clusterInfo() else { return try await bootstrap(member, on: own) }
+        if directory.podPhase == .candidate, try !directory.isInUse || directory.identity().cluster != info.cluster {
+            try directory.erasePodFiles()
+        }
+        try directory.setPodPhase(.member)
+        // This candidate has won, but missed the response.
+        if directory.isInUse { return }
+        let token = Founding.Token(
+            addresses: info.addresses.shuffled(), id: Admission.tokenID,
+            secret: try Files.read(Self.joinTokenFile) ?? [],
+            fingerprint: bytes(hexadecimal: info.authority) ?? [])
+        _ = try await Founding.join(token, member, in: directory)
+        Log.kubernetes.info("joined cluster \(info.cluster)")
+    }
+
+    private func bootstrap(_ member: Founding.Node, on own: KubernetesNode) async throws {
+        let directory = Self.directory
+        var nodes: [KubernetesNode] = []
+        var next = ""
+        repeat {
+            let page = try await client.send("GET", "/api/v1/nodes?limit=50&continue=" + percentEncoded(next))
+            nodes += (page["items"]?.items ?? []).map(KubernetesNode.init)
+            if let obstacle = own.bootstrapObstacle(among: nodes) { throw KubernetesError(obstacle) }
+            next = page["metadata"]?["continue"]?.text ?? ""
+        } while !next.isEmpty
+        let encrypts = ChartValues(try await client.send("GET", "\(configMaps)/\(ChartValues.name)")).encrypts ?? false
+        guard encrypts || own.tunnelAddress?.family == .ipv4 else {
+            throw NodeError(
+                "Node \(nodeName) has no IPv4 address, which unencrypted tunnels need", "set the chart's value encrypt")
+        }
+        // The files come first: a ConfigMap without them would name a cluster that nobody can start.
+        try directory.setPodPhase(.candidate)
+        if !directory.isInUse {
+            _ = try Founding.found(member, cluster: Self.tenant, in: directory, encrypts: encrypts)
+        }
+        var info = ClusterInfo(cluster: try directory.identity().cluster)
+        info.authority = hexadecimal(try directory.authorities().first?.fingerprint ?? [])
+        info.addresses = [member.apiAddress]
+        try await write(info)
+        try directory.setPodPhase(.member)
+        Log.kubernetes.info("bootstrapped cluster \(info.cluster)")
+    }
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+import API
+import Answers
+import Consensus
+import Controllers
+import Endpoints
+import Founding
+import KubernetesLifecycle
+import Store
+import TLS
+import Topology
+import Wire
+
+/// The controllers of a node that runs as a pod of the Helm chart. Other nodes have none of them.
+struct ChartPodService: NodeService {
+    private(set) var controllers: [Controller] = []
+
+    init(_ node: NodeResponder, runtime: ControllerRuntime) throws {
+        guard let pod = node.admission?.pod else { return }
+        let status = try PodStatus(pod: pod, replica: node.replica, runtime: runtime, cluster: node.identity.cluster) {
+            guard await node.applier.wait(for: node.replica.state.topology.revision, seconds: 2) else { return false }
+            return await node.host.catchUp(seconds: 2)
+        }
+        controllers =
+            status.controllers + [
+                LifecycleController(pod: pod, node: node, runtime: runtime).controller(on: [.clusterChanged])
+            ]
+    }
+}
+
+extension NodeResponder: ClusterAdministration {
+    /// The silence after which a member's Node may join with an empty disk.
+    private static let reimagedSeconds = 5.0
+
+    /// Exchanges a pod's service account token for a join token, which never leaves this node.
+    func admit(_ request: JoinRequest, token: [UInt8], _ admission: Admission) async throws -> JoinRequest {
+        try await admission.check(request, token: token)
+        try await replica.barrier()
+        guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }
+        let (id, caller) = (NodeID(UInt64(request.node, radix: 16) ?? 0), LifecycleController.caller)
+        if let other = replica.state.nodes[id], other.name != request.name {
+            throw StoreRefusal.refused("\(request.name) has the ID of node \(other.name)", "empty its data directory")
+        }
+        if let former = replica.state.node(named: request.name), former.id != id {
+            guard await leaderKnowledge()?[former.id.description]?.silenceSeconds ?? 0 >= Self.reimagedSeconds else {
+                throw StoreRefusal.refused(
+                    "a member named \(request.name) still answers", "stop it, or give each Node its own name")
+            }
+            try await remove(request.name, force: false, by: caller)
+        }
+        let made = try await makeToken(TokenRequest(seconds: 60, role: "learner"), by: caller)
+        var admitted = request
+        (admitted.token, admitted.secret) = (
+            made.id, hexadecimal(made.token.flatMap { Founding.Token($0) }?.secret ?? [])
+        )
+        return admitted
+    }
+
+    func isAuthorityKept(without name: String) async -> Bool {
+        guard let active = replica.state.activeAuthority, let node = replica.state.node(named: name) else {
+            return false
+        }
+        return await isKeyKept(active, without: node.id)
+    }
+
+    func replaceExposedAuthority(by caller: Caller) async throws {
+        guard replica.state.authorities.count == 1, NodeSecrets(replica.state).authorityAlarm != nil else { return }
+        // Users of client certificates get the usual time to renew them.
+        try await rotateAuthority(days: replica.state.clients.isEmpty ? 0 : nil, by: caller)
+    }
+}

@@ -1,0 +1,265 @@
+"""The life cycle of the Helm chart: membership, updates, recovery and cleanup."""
+import contextlib
+import filecmp
+import time
+
+import timing
+from api import path
+from checks import check
+from cluster import Refused
+from networks import CHART
+from probes import ask, expect, probes, repeating
+from scenes import scene
+from scenes_services import expect_open, hold
+from testbed import NODES, run, until
+from workloads import INTERNET, LAN
+
+
+def helm(*arguments):
+    return run("helm", "-n", "kube-system", *arguments)
+
+
+def in_pod(k, node, *command):
+    name = next(pod["metadata"]["name"] for pod in k.testbed.selvage_pods() if pod["spec"]["nodeName"] == node)
+    return run("kubectl", "-n", "kube-system", "exec", name, "--", *command)
+
+
+def members(k):
+    return {node["name"]: node["id"] for node in k.testbed.selvage.status("n1")["nodes"]}
+
+
+def cluster_info(k):
+    return k.api.get("configmaps", "selvage-cluster", "kube-system")["data"]
+
+
+def network_unavailable(k, node):
+    return next((c["status"] for c in k.api.get("nodes", node)["status"]["conditions"] if c["type"] == "NetworkUnavailable"), None)
+
+
+def refusal(action):
+    try:
+        action()
+    except Refused as error:
+        return str(error)
+    raise AssertionError("the command wasn't refused")
+
+
+def settle(k, voters=NODES):
+    """Makes these nodes the control plane, and waits for one whole cluster without alarms."""
+    for node in NODES:
+        labels = {"node-role.kubernetes.io/control-plane": "" if node in voters else None}
+        until(lambda node=node, labels=labels: k.api.patch("nodes", node, {"metadata": {"labels": labels}}), f"the registration of {node}")
+    roles = {node: "voter" if node in voters else "learner" for node in NODES}
+
+    def is_settled():
+        for node in NODES:
+            status = k.testbed.selvage.status(node)
+            if k.testbed.selvage.roles(node) != roles or status["alarms"] or not status.get("leader"):
+                raise Refused(1, f"{node}: {k.testbed.selvage.roles(node)} {status['alarms']}")
+            if status["cluster"] != cluster_info(k)["cluster"] or network_unavailable(k, node) != "False":
+                return False
+        return True
+    until(is_settled, f"a healthy cluster with the voters {voters}", 180)
+    k.testbed.wait_rolled_out()
+
+
+def expect_network(k, what, pods=None):
+    a, b, d = pods or k.pods("abd")
+    expect(what, probes([a, b, *k.nodes()], [k.service([d])], 8000, [d]))
+
+
+@contextlib.contextmanager
+def undisturbed(k, what, pods, seconds):
+    """Checks that the block breaks no connection, idle or busy, and delays no new one by `seconds`."""
+    a, b, d = pods
+    service = k.service([d], type="NodePort")
+    paths = [(a, service, 8000, d), (k.node("n2"), service, 8000, d), (LAN, k.node("n2"), service.node_port, d),
+             (d, b, 80, b), (b, INTERNET, 80, INTERNET)]
+    expect(f"all paths work before {what}", [p for client, target, port, server in paths for p in probes([client], [target], port, [server])])
+    idle = {server: [c for *way, end in paths if end is server for c in hold(k, *way)] for server in (b, d, INTERNET)}
+    busy = [connection for *way, _ in paths for connection in hold(k, *way)]
+    longest = {"open": 0, "new": 0}
+
+    def use():
+        for connection in busy:
+            start = time.monotonic()
+            assert (reply := ask(connection)).server, f"{what} broke {connection}: {reply}"
+            longest["open"] = max(longest["open"], time.monotonic() - start)
+
+    def connect():
+        start = time.monotonic()
+        with a.connect(service.addresses[4], 8000, seconds=seconds + 10) as connection:
+            assert (reply := ask(connection)).server, f"a new connection failed during {what}: {reply}"
+        longest["new"] = max(longest["new"], time.monotonic() - start)
+
+    with repeating(use, 0.1), repeating(connect, 0.1):
+        yield
+    for server, connections in idle.items():
+        expect_open(f"idle connections to {server} survive {what}", connections, server)
+    summary = f"{what} delays open connections by {longest['open']:.2f} s, and new ones by {longest['new']:.2f} s"
+    assert longest["new"] < seconds, summary
+    check(summary)
+
+
+@scene("helm")
+def admission(k):
+    for voters in ["n2"], NODES:
+        settle(k, voters)
+    check("the voters follow the control-plane label")
+    before = cluster_info(k)
+    k.api.delete("configmaps", "selvage-cluster", "kube-system")
+    until(lambda: cluster_info(k)["cluster"] == before["cluster"], "the return of the ConfigMap")
+    check("the leader restores a deleted ConfigMap")
+    pod = next(pod for pod in k.testbed.selvage_pods() if pod["spec"]["nodeName"] == "n3")
+    bound = {"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"]}
+    for spec, name, reason in [({"audiences": []}, "n3", "audience"), ({"boundObjectRef": None}, "n3", "isn't bound"),
+                               ({}, "n4", "bound to Node n3"), ({}, "n3", "still answers")]:
+        request = {"spec": {"audiences": ["selvage"], "boundObjectRef": bound} | spec}
+        secret = k.api.request("POST", path("serviceaccounts", "kube-system", "selvage/token"), request)["status"]["token"]
+        token = f"selvage-join.kubernetes.{secret.encode().hex()}.{before['authority']}@192.0.2.2:7421"
+        join = ["selvage", "cluster", "join", token, "--name", name, "--address", "192.0.2.3", "--data", "/run/second-node"]
+        message = refusal(lambda join=join: k.testbed.on("n3", *join)).partition("/run/second-node")[2]
+        assert reason in message, message
+    check("a token admits only its own Node, and replaces no running member")
+
+
+@scene("helm")
+def rolling_update(k):
+    settle(k)
+    pods, before = k.pods("abd"), members(k)
+    k.servers.add(INTERNET, 80)
+
+    def guards():
+        # The table gets a new handle if its socket closes.
+        tables = [line for node in NODES for line in k.testbed.on(node, "nft", "--handle", "list", "ruleset").splitlines()]
+        return [line for line in tables if line.startswith("table inet selvage_guard")]
+    handles = [line.partition("handle")[2].split()[0] for line in guards()]
+    with undisturbed(k, "helm upgrade", pods, timing.bound(2, 20)):
+        k.testbed.helm_upgrade("resources.requests.memory=65Mi")
+    with undisturbed(k, "helm rollback", pods, timing.bound(2, 20)):
+        helm("rollback", "selvage")
+        k.testbed.wait_rolled_out()
+    assert members(k) == before
+    assert handles and handles == [line.partition("handle")[2].split()[0] for line in guards()], (handles, guards())
+    check("the descriptors of helper processes pass from pod to pod")
+
+
+@scene("helm")
+def failed_update(k):
+    settle(k)
+    pods, before = k.pods("abd"), {pod["metadata"]["name"] for pod in k.testbed.selvage_pods()}
+    k.servers.add(INTERNET, 80)
+    template = k.api.get("daemonsets", "selvage", "kube-system")["spec"]["template"]
+    container = template["spec"]["containers"][0]
+    broken = {"spec": {"containers": [container | {"command": [*container["command"], "--underlay=/missing"]}]}}
+    with undisturbed(k, "an update whose node fails", pods, 30):
+        k.api.patch("daemonsets", "selvage", {"spec": {"template": broken}}, "kube-system")
+        until(lambda: any("resuming" in k.api.get("pods", f"{name}/log", "kube-system") for name in before), "the old pod resuming")
+        k.api.patch("daemonsets", "selvage", {"spec": {"template": template}}, "kube-system")
+        settle(k)
+    assert {pod["metadata"]["name"] for pod in k.testbed.selvage_pods()} == before
+    check("the old pods stay")
+
+
+@scene("helm")
+def changed_values(k):
+    settle(k)
+    helm("upgrade", "selvage", CHART, "--reuse-values", "--set=podNetworks={10.1.0.0/16}", "--set=encrypt=true")
+    until(lambda: any("podNetworks" in str(k.testbed.selvage.status(node)["alarms"]) for node in NODES), "an alarm about podNetworks")
+    until(lambda: k.testbed.selvage.get("n1", "/v1/zones/default")[1]["encryption"] == "on", "encryption")
+    expect_network(k, "encryption takes effect, and another pod network only raises an alarm")
+    helm("rollback", "selvage")
+    k.testbed.helm_upgrade("encrypt=false")
+    settle(k)
+
+
+@scene("helm")
+def power_loss(k):
+    settle(k)
+    before = members(k)
+    k.pods("abd")
+    k.testbed.power_off()
+    k.testbed.boot()
+    expect_network(k, "the cluster returns after all hosts have lost power")
+    settle(k)
+    assert members(k) == before
+
+
+@scene("helm")
+def reimaged_node(k):
+    settle(k)
+    before, authority = members(k), cluster_info(k)["authority"]
+    k.testbed.power_off("n3")
+    k.testbed.wipe("n3")
+    k.testbed.boot("n3")
+    loopback = k.testbed.file("n3", "/opt/cni/bin/loopback")
+    loopback.unlink()
+    expect_network(k, "a reimaged node joins again")
+    assert filecmp.cmp(loopback, loopback.with_name("selvage"), shallow=False)
+    settle(k)
+    assert members(k)["n3"] != before["n3"] and cluster_info(k)["authority"] != authority
+    check("the CA whose key was on the old disk is replaced")
+
+
+@scene("helm")
+def deleted_node(k):
+    settle(k)
+    before = members(k)
+    k.pods("d")
+    k.testbed.power_off("n3")
+    k.api.delete("nodes", "n3")
+    until(lambda: k.testbed.selvage.get("n1", "/v1/hosts/n3")[0] == 404, "the deletion of the host")
+    assert "n3" not in members(k)
+    check("a deleted Node loses its member, host and ports")
+    # Kubernetes' garbage collector would take a minute for this.
+    for pod in k.api.list("pods", fields="spec.nodeName=n3"):
+        k.api.delete("pods", pod["metadata"]["name"], pod["metadata"]["namespace"], gracePeriodSeconds=0)
+    k.testbed.boot("n3")
+    settle(k)
+    assert members(k)["n3"] != before["n3"] and k.testbed.file("n3", "/var/lib/selvage/former/node.json").exists()
+    expect_network(k, "it returns with its old disk, and joins again")
+
+
+@scene("helm")
+def lost_majority(k):
+    settle(k, ["n3"])
+    a, b = k.pods("ab")
+    service = k.service([b])
+    expect("a Service works", probes([a], [service], 8000, [b]))
+    recover = ["selvage", "kubernetes", "recover", "--cluster", cluster_info(k)["cluster"]]
+    assert "a majority is alive" in refusal(lambda: in_pod(k, "n1", *recover))
+    settle(k, ["n3"])
+    k.testbed.power_off("n3")
+    until(lambda: network_unavailable(k, "n2") == "True", "NetworkUnavailable")
+    expect("it works without a leader", probes([a], [service], 8000, [b]))
+    in_pod(k, "n1", *recover)
+    until(lambda: network_unavailable(k, "n2") == "False", "the join of the other survivor")
+    expect("after the recovery, old and new pods work", probes([a, k.pod("n2")], [service], 8000, [b]))
+    k.testbed.boot("n3")
+    settle(k)
+    expect_network(k, "the lost voter returns, and joins the new cluster", [a, b, *k.pods("d")])
+
+
+@scene("helm")
+def cleanup(k):
+    settle(k)
+    before = cluster_info(k)["cluster"]
+    k.pods("abd")
+    k.testbed.helm_upgrade("cleanup=true")
+    helm("uninstall", "selvage")
+    until(lambda: not k.testbed.selvage_pods(), "the end of the pods")
+    for node in NODES:
+        left = k.testbed.on(node, "sh", "-c", """
+            find /var/lib/selvage /etc/cni/net.d /opt/cni/bin -mindepth 1 ! -name loopback
+            nft list tables | grep selvage
+            ip -brief link show up | grep -vE '^(lo|eth0)'
+            { ip -4 rule; ip -6 rule; } | grep -vE '^(0|32766|32767):' || true""")
+        assert not left, f"{node} still has: {left}"
+        assert network_unavailable(k, node) is None
+    check("a cleanup leaves no files, rules or links")
+    for pod in k.api.list("pods"):
+        k.api.delete("pods", pod["metadata"]["name"], pod["metadata"]["namespace"], gracePeriodSeconds=0)
+    k.testbed.helm_install()
+    settle(k)
+    assert cluster_info(k)["cluster"] != before
+    expect_network(k, "three control-plane nodes race to bootstrap one new cluster")
