@@ -31,12 +31,13 @@ package struct Kubeconfig: Sendable, Equatable {
     var key: Source?
 
     init(server: String, authority: Source) throws {
-        guard let url = URLComponents(string: server), url.scheme == "https", let host = url.host, !host.isEmpty,
-            (1...65535).contains(url.port ?? 443)
+        // URLComponents needs ICU data for host names, which the program leaves out.
+        let parts = server.split(separator: "/").dropFirst().map(String.init)
+        guard server.hasPrefix("https://"), let first = parts.first,
+            let address = splitAddress(first) ?? splitAddress(first + ":443")
         else { throw KubernetesError("the API server '\(server)' isn't a URL such as https://192.0.2.1:6443") }
-        self.host = host.filter { $0 != "[" && $0 != "]" }
-        port = url.port ?? 443
-        pathPrefix = url.percentEncodedPath.split(separator: "/").map { "/" + $0 }.joined()
+        (host, port) = address
+        pathPrefix = parts.dropFirst().map { "/" + $0 }.joined()
         self.authority = authority
     }
 
