@@ -359,7 +359,7 @@ if let fuzzer {
             dependencies: [
                 "API", "Agent", "Consensus", "Datapath", "Diagnosis", "Editing", "Encryption", "Endpoints", "Fabric",
                 "Fields", "FlowState", "FlowTables", "Founding", "Gossip", "HostStack", "Hypervisors", "Machines",
-                "HostSide", "Manifest", "Names",
+                "HostSide", "Kubernetes", "KubernetesController", "Manifest", "Names",
                 "Netlink", "Neutron", "Node", "Reachability", "Simulation", "Store", "TLS", "TestSupport", "Topology",
                 "Wire", nioCore, nioEmbedded,
             ],

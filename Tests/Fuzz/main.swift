@@ -78,6 +78,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
     case 2:
         _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
         _ = Claim(String(decoding: bytes, as: UTF8.self), in: "t")
+        fuzzKubernetesClient(bytes)
         fuzzHypervisors(String(decoding: bytes, as: UTF8.self))
     case 3:
         fuzzEditing(String(decoding: bytes, as: UTF8.self))

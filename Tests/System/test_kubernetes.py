@@ -20,7 +20,15 @@ def test_short(script):
     case(RUN, "peer", name="peer"),
     case(RUN, "helm", *GROUPS, "--control-planes=3", name="helm"),
     case(RUN, "helm", "random_policies", name="random_policies"),
+    case(RUN, "helm", "lifecycle", "--control-planes=3", name="lifecycle"),
     case(RUN, "tenant", *GROUPS, "tenant", name="tenant"),
 )
 def test_contracts(script):
+    script.run()
+
+
+@mark.long
+@mark.timing
+@scripts(case(RUN, "helm", "rolling_update", name="helm"))
+def test_rolling_update(script):
     script.run()

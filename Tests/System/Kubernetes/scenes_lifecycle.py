@@ -151,7 +151,7 @@ def failed_update(k):
     k.servers.add(INTERNET, 80)
     template = k.api.get("daemonsets", "selvage", "kube-system")["spec"]["template"]
     container = template["spec"]["containers"][0]
-    broken = {"spec": {"containers": [container | {"command": [*container["command"], "--underlay=/missing"]}]}}
+    broken = {"spec": {"containers": [container | {"args": ["--underlay=/missing"]}]}}
     with undisturbed(k, "an update whose node fails", pods, 30):
         k.api.patch("daemonsets", "selvage", {"spec": {"template": broken}}, "kube-system")
         until(lambda: any("resuming" in k.api.get("pods", f"{name}/log", "kube-system") for name in before), "the old pod resuming")
@@ -223,7 +223,7 @@ def deleted_node(k):
 @scene("helm")
 def lost_majority(k):
     settle(k, ["n3"])
-    a, b = k.pods("ab")
+    a, b, _ = k.pods("abd")
     service = k.service([b])
     expect("a Service works", probes([a], [service], 8000, [b]))
     recover = ["selvage", "kubernetes", "recover", "--cluster", cluster_info(k)["cluster"]]

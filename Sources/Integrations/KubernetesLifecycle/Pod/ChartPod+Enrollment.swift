@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Client
+import Consensus
 import Fields
 import Founding
 import Glibc
@@ -16,6 +17,7 @@ extension ChartPod {
     package func enroll() async throws {
         // kubelet creates the directory readable for all.
         chmod(Self.directory.path, 0o700)
+        if Self.directory.hasMember { try await verifyMembership() }
         var (reported, pause) = ("", Duration.milliseconds(250))
         while true {
             do { return try await enrollOnce() } catch {
@@ -40,10 +42,39 @@ extension ChartPod {
         Log.kubernetes.info("removed Selvage from this host")
     }
 
+    /// Whether a member was removed, or its cluster was replaced by a recovery.
+    func isDropped(_ member: NodeID, from cluster: String, replacedClusters: [String]) async throws -> Bool {
+        guard let info = try await clusterInfo() else { return false }
+        if info.cluster == cluster { return info.removed.contains(member.description) }
+        guard !replacedClusters.contains(info.cluster), let fingerprint = bytes(hexadecimal: info.authority) else {
+            return false
+        }
+        // A restored etcd may name a cluster that no longer exists.
+        for address in info.addresses.compactMap(splitAddress) {
+            if (try? await Founding.authority(pinnedBy: fingerprint, at: address)) != nil { return true }
+        }
+        return false
+    }
+
+    /// Voters that return after a recovery would connect pods to their outdated cluster. The wait is short, because a node must
+    /// also start without the API server.
+    private func verifyMembership() async throws {
+        let (identity, replaced) = (try Self.directory.identity(), Self.directory.replacedClusters)
+        let check = Task { try await isDropped(identity.id, from: identity.cluster, replacedClusters: replaced) }
+        Task {
+            try? await Task.sleep(for: .seconds(3))
+            check.cancel()
+        }
+        if (try? await check.value) == true { try Self.directory.setPodPhase(.leaving) }
+    }
+
     private func enrollOnce() async throws {
         let directory = Self.directory
-        if directory.podPhase == .leaving { try directory.setAside() }
-        if directory.podPhase == .member, directory.isInUse { return }
+        if directory.podPhase == .leaving {
+            Log.kubernetes.warning("this node is no longer a member: setting its files aside to join again")
+            try directory.setAside()
+        }
+        if directory.hasMember { return }
         guard let own = try await node(nodeName), let address = own.tunnelAddress else {
             throw NodeError("Node \(nodeName) has no address", "check kubelet's --node-ip")
         }

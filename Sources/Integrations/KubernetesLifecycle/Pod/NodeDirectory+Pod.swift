@@ -22,6 +22,8 @@ extension NodeDirectory {
     /// `nil` if no pod has used the directory.
     var podPhase: PodPhase? { shortText(of: "\(path)/\(Self.phaseFile)").flatMap { PodPhase(rawValue: $0) } }
 
+    var hasMember: Bool { podPhase == .member && isInUse }
+
     func setPodPhase(_ phase: PodPhase) throws {
         try Files.replace("\(path)/\(Self.phaseFile)", Array(phase.rawValue.utf8))
     }

@@ -7,17 +7,14 @@ import Founding
 import Glibc
 import KubernetesController
 import Linux
-import Log
 import Store
 import Synchronization
-import TLS
 import Topology
-import Wire
 
 /// Reports the state of a node to its pod and its Node, and leaves a cluster that has dropped it.
 package final class PodStatus: Sendable {
     /// Longer than an election, or a restart of the only voter.
-    private static let leaderlessSeconds = 15.0
+    private static let leaderTimeout = Duration.seconds(15)
     private static let changed = Trigger("pod readiness")
 
     private let pod: ChartPod
@@ -27,6 +24,7 @@ package final class PodStatus: Sendable {
     private let replacedClusters = ChartPod.directory.replacedClusters
     private let fileThread: SerialThread
     private let catchUp: @Sendable () async -> Bool
+    private let lastContact = Mutex(ContinuousClock.now)
     private let hasStarted = Atomic(false)
     /// `nil` while the node starts.
     private let isReady = Mutex<Bool?>(nil)
@@ -46,18 +44,20 @@ package final class PodStatus: Sendable {
                 _ = try? await replica.status()
                 PodSupervisor.sendHeartbeat()
             },
-            Controller("pod-readiness", every: .seconds(2), updateReadiness),
+            Controller("pod-readiness", every: .seconds(4), updateReadiness),
             Controller("kubernetes-node", on: [Self.changed], every: .seconds(30), updateNode),
         ]
     }
 
     private func updateReadiness(_ pass: inout Pass) async throws {
-        let status = try await replica.status()
-        let isCutOff = status.stopped != nil || status.leaderlessSeconds ?? 0 >= Self.leaderlessSeconds
+        // Only a request tells: a learner holds no elections, so it remembers a leader that is gone.
+        let hasContact = (try? await replica.barrier()) != nil
+        try Task.checkCancellation()
+        if hasContact { lastContact.withLock { $0 = .now } }
+        let isCutOff = lastContact.withLock { $0 } + Self.leaderTimeout < .now
         if !isCutOff, !hasStarted.load(ordering: .relaxed) {
             pass.period = .milliseconds(250)
-            guard status.agreement.leader != nil else { return }
-            try await replica.barrier()
+            guard hasContact else { return }
             guard replica.state.topology.kubernetesCluster(of: ChartPod.tenant) != nil, await catchUp() else { return }
             try await fileThread.run { try CNIFiles.install() }
             hasStarted.store(true, ordering: .relaxed)
@@ -71,9 +71,7 @@ package final class PodStatus: Sendable {
         let isReady = isReady.withLock { $0 }
         if isReady != true { pass.period = .seconds(4) }
         do {
-            if let info = try await pod.clusterInfo(), await isDropped(by: info) {
-                Log.kubernetes.warning(
-                    "this node is no member of cluster \(info.cluster): setting its files aside to join again")
+            if try await pod.isDropped(replica.id, from: cluster, replacedClusters: replacedClusters) {
                 try await fileThread.run { try ChartPod.directory.setPodPhase(.leaving) }
                 kill(getpid(), SIGTERM)
                 return
@@ -94,19 +92,5 @@ package final class PodStatus: Sendable {
             // The leader raises one alarm for an absent API server.
             pass.period = .seconds(4)
         }
-    }
-
-    private func isDropped(by info: ClusterInfo) async -> Bool {
-        if info.cluster == cluster { return info.removed.contains(replica.id.description) }
-        guard !replacedClusters.contains(info.cluster), let fingerprint = bytes(hexadecimal: info.authority) else {
-            return false
-        }
-        // A restored etcd may name a cluster that no longer exists.
-        for address in info.addresses.compactMap(splitAddress) {
-            if let authority = try? await Founding.authority(pinnedBy: fingerprint, at: address) {
-                return replica.state.authorities[hexadecimal(authority.fingerprint)] == nil
-            }
-        }
-        return false
     }
 }

@@ -44,9 +44,14 @@ package struct PodSupervisor {
         try ChartPod.directory.refuseForeignFiles()
         // For commands in `kubectl exec`.
         symlink(ChartPod.socket, "/run/selvage.sock")
-        var lease: HostLease? = try HostLease.take(adoptsHelpers: !cleansUp)
+        var lease = try HostLease.takeIfFree()
+        // A running node has watched its membership, and a handover must be quick.
+        var isEnrolled = lease == nil
+        if lease == nil { lease = try HostLease.take(adoptsHelpers: !cleansUp) }
         while true {
-            switch try lease.map({ try cleansUp ? cleanUp($0) : serve($0, nodeArguments) }) ?? next(seconds: 1) {
+            switch try lease.map({ try cleansUp ? cleanUp($0) : serve($0, nodeArguments, &isEnrolled) })
+                ?? next(seconds: 1)
+            {
             case .exited(let status): return status
             case .terminated: return 0
             case .successor:
@@ -73,7 +78,7 @@ package struct PodSupervisor {
         return status
     }
 
-    private func serve(_ lease: HostLease, _ nodeArguments: [String]) throws -> Event {
+    private func serve(_ lease: HostLease, _ nodeArguments: [String], _ isEnrolled: inout Bool) throws -> Event {
         let directory = ChartPod.directory
         if directory.unfinished != nil {
             // The container must keep running, or nobody could enter it.
@@ -82,12 +87,13 @@ package struct PodSupervisor {
             return next(lease: lease)
         }
         while true {
-            let isMember = directory.podPhase == .member && directory.isInUse
+            let isMember = isEnrolled && directory.hasMember
             if !isMember { ChartPod.setReady(false) }
             let node = ["node", "--socket", ChartPod.socket, "--kubernetes-api-server", apiServer] + nodeArguments
             let event = try supervise(
                 isMember ? node : ["kubernetes", "enroll", apiServer], lease, hasHeartbeat: isMember)
             if event != .exited(status: 0) { return event }
+            isEnrolled = true
         }
     }
 
