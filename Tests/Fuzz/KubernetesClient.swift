@@ -4,7 +4,7 @@ import KubernetesController
 
 func fuzzKubernetesClient(_ bytes: some Collection<UInt8>) {
     _ = try? Kubeconfig(String(decoding: bytes, as: UTF8.self), path: "/config")
-    var state = WatchState<Value> { $0["spec"] }
+    var state = ListWatch<Value> { $0["spec"] }
     for prefix in ["", #"{"managedFields":["#] {
         var lines = WatchLines()
         for value in (try? lines.events(in: Array(prefix.utf8) + Array(bytes) + [10])) ?? [] {

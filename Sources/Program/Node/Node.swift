@@ -102,7 +102,7 @@ package final class Node: Sendable {
             hostBridges: hostBridges,
             flowState: flowState, stateKeys: stateKeys, encryption: encryption, reports: reports, examiner: examiner,
             openStack: OpenStackService(replica: replica),
-            admission: try configuration.kubernetesAPIServer.map { Admission(try ChartPod(apiServer: $0)) })
+            admission: try configuration.kubernetesAPIServer.map { PodAdmission(try ChartPod(apiServer: $0)) })
         server = APIServer(
             responder, foreign: [DockerAPI(responder), NeutronAPI(responder), KeystoneAPI(replica)],
             tls: try certificates.apiContext(replica.timeOfDay))

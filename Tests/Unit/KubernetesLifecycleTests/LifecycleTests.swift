@@ -56,27 +56,29 @@ struct LifecycleTests {
                 ],
             ],
         ]
-        #expect(try Admission.boundNode(in: ["status": status], namespace: "net") == ("n1", "u"))
+        #expect(try PodAdmission.boundNode(in: ["status": status], namespace: "net") == ("n1", "u"))
         let flaws: [Value] = [
             ["authenticated": .null], ["audiences": ["api"]],
             ["user": ["username": "system:serviceaccount:default:selvage"]], ["user": ["extra": .null]],
         ]
         for flaw in flaws {
             #expect(throws: APIError.self) {
-                try Admission.boundNode(in: ["status": status.merging(flaw)], namespace: "net")
+                try PodAdmission.boundNode(in: ["status": status.merging(flaw)], namespace: "net")
             }
         }
         let request = JoinRequest(
             token: "", secret: "", node: "", name: "n1", peerAddress: "192.0.2.1:1", apiAddress: "192.0.2.1:2",
             tunnelAddress: "192.0.2.1",
             version: "", certificateRequest: "")
-        try Admission.check(request, from: node, uid: "u")
-        #expect(throws: APIError.self) { try Admission.check(request, from: node, uid: "earlier") }
+        try PodAdmission.check(request, from: node, uid: "u")
+        #expect(throws: APIError.self) { try PodAdmission.check(request, from: node, uid: "earlier") }
         var wrong = Array(repeating: request, count: 4)
         (wrong[0].name, wrong[1].peerAddress, wrong[2].apiAddress, wrong[3].tunnelAddress) = (
             "n2", "192.0.2.2:1", "n2:2", "192.0.2.2"
         )
-        for request in wrong { #expect(throws: APIError.self) { try Admission.check(request, from: node, uid: "u") } }
+        for request in wrong {
+            #expect(throws: APIError.self) { try PodAdmission.check(request, from: node, uid: "u") }
+        }
     }
 
     @Test func aRollbackRestartsTheWaitForFinishingAnUpgrade() {

@@ -6,7 +6,7 @@ import Testing
 @testable import KubernetesController
 
 struct WatchTests {
-    private var state = WatchState<String> { $0["spec"]?.text }
+    private var state = ListWatch<String> { $0["spec"]?.text }
 
     private func object(_ name: String, _ spec: String?, version: String = "1") -> Value {
         [

@@ -15,7 +15,7 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
     private let client: KubernetesClient
     private let path: String
     private let onChange: @Sendable () -> Void
-    private let state: Mutex<WatchState<Object>>
+    private let state: Mutex<ListWatch<Object>>
     private let lastFailure: Mutex<String?>
 
     /// - Parameters:
@@ -28,7 +28,7 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
     ) {
         (self.client, self.onChange) = (client, onChange)
         self.path = path + (path.contains("?") ? "&" : "?")
-        state = Mutex(WatchState(decode: decode))
+        state = Mutex(ListWatch(decode: decode))
         lastFailure = Mutex("\(path) isn't listed yet")
     }
 

@@ -89,7 +89,7 @@ extension ChartPod {
         // This candidate has won, but missed the response.
         if directory.isInUse { return }
         let token = Founding.Token(
-            addresses: info.addresses.shuffled(), id: Admission.tokenID,
+            addresses: info.addresses.shuffled(), id: PodAdmission.tokenID,
             secret: try Files.read(Self.joinTokenFile) ?? [],
             fingerprint: bytes(hexadecimal: info.authority) ?? [])
         _ = try await Founding.join(token, member, in: directory)

@@ -33,7 +33,7 @@ extension NodeResponder: ClusterAdministration {
     private static let reimagedSeconds = 5.0
 
     /// Exchanges a pod's service account token for a join token, which never leaves this node.
-    func admit(_ request: JoinRequest, token: [UInt8], _ admission: Admission) async throws -> JoinRequest {
+    func admit(_ request: JoinRequest, token: [UInt8], _ admission: PodAdmission) async throws -> JoinRequest {
         try await admission.check(request, token: token)
         try await replica.barrier()
         guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }

@@ -61,7 +61,7 @@ extension NodeResponder {
                 422, "invalid", "Invalid object",
                 "name, peerAddress, apiAddress (address:port) and tunnelAddress must be valid")
         }
-        if let admission, request.token == Admission.tokenID {
+        if let admission, request.token == PodAdmission.tokenID {
             return try await join(admit(request, token: secret, admission), by: caller)
         }
         Log.cluster.debug(

@@ -38,7 +38,7 @@ struct NodeResponder: NodeInterface {
     let examiner: NodeExaminer
     let openStack: OpenStackService
     /// `nil` unless the node is a pod of the Helm chart.
-    let admission: Admission?
+    let admission: PodAdmission?
 
     var name: String { identity.name }
 

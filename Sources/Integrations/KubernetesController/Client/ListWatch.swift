@@ -4,7 +4,7 @@ import Glibc
 import Kubernetes
 
 /// Follows one collection by list and watch, as in "Efficient detection of changes" of Kubernetes' API concepts.
-package struct WatchState<Object: Sendable & Equatable>: Sendable {
+package struct ListWatch<Object: Sendable & Equatable>: Sendable {
     enum Request: Equatable {
         case list(continuing: String?)
         case watch(from: String)

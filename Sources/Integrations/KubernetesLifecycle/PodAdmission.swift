@@ -10,7 +10,7 @@ import Topology
 import Wire
 
 /// Checks joins whose secret is the service account token of one of the chart's pods.
-package final class Admission: Sendable {
+package final class PodAdmission: Sendable {
     /// The token ID of such joins. Those of ordinary join tokens are hexadecimal.
     package static let tokenID = "kubernetes"
     private static let audience: Value = "selvage"
