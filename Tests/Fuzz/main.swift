@@ -79,6 +79,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = try? PacketDescription(parsing: String(decoding: bytes, as: UTF8.self))
         _ = Claim(String(decoding: bytes, as: UTF8.self), in: "t")
         fuzzKubernetesClient(bytes)
+        fuzzKubernetesResources(Array(bytes))
         fuzzHypervisors(String(decoding: bytes, as: UTF8.self))
     case 3:
         fuzzEditing(String(decoding: bytes, as: UTF8.self))

@@ -12,9 +12,11 @@ struct ServiceObjects {
         var slices: [EndpointSlice]
         /// `nil` if Selvage doesn't assign the Service's load balancer addresses.
         var assigned: [IPAddress]?
-        var currentPools: PoolTable
+        var topology: Topology
         /// The hosts of running pods, by address.
         var podHosts: [IPAddress: String]
+        /// Whether a TCP port belongs to Kubernetes itself.
+        var isControlPlane: (IPAddress, UInt16) -> Bool
     }
 
     private let name: ResourceName
@@ -53,8 +55,14 @@ struct ServiceObjects {
 
             (vip.isPublished, vip.hosts) = (true, context.settings.hosts)
             (vip.pool, vip.externalPool) = (all, service.isExternalLocal ? local : nil)
-            func publish(_ suffix: String, _ addresses: [IPAddress], port: UInt16?) {
-                guard let port, !addresses.isEmpty else { return }
+            func publish(_ suffix: String, _ wanted: [IPAddress], port: UInt16?) {
+                guard let port else { return }
+                // Nobody could delete the Service any more.
+                let addresses = wanted.filter { vip.transport != .tcp || !context.isControlPlane($0, port) }
+                if addresses != wanted {
+                    problems.insert("port \(port) of that address belongs to Kubernetes itself; use another")
+                }
+                if addresses.isEmpty { return }
                 (vip.path, vip.addresses, vip.port, vip.healthPort) = (
                     path(item.port, suffix), addresses, port, healthPort.take()
                 )
@@ -69,6 +77,25 @@ struct ServiceObjects {
             }
             (vip.clients, vip.isAnnounced) = (ranges, context.assigned != nil)
             publish("_lb", balanced, port: item.port.number)
+        }
+    }
+
+    /// Keeps only what exists already, for a Service that the cluster has refused. Removed endpoints and narrowed source ranges
+    /// still take effect.
+    mutating func restrictToExisting(because reason: String) {
+        let topology = context.topology
+        problems.insert(reason)
+        pools.removeAll { topology.pools[$0.path] == nil }
+        for place in pools.indices {
+            let room = topology.pools[pools[place].path]?.members.count ?? 0
+            let members = pools[place].members
+            pools[place].members = Array(
+                (members.filter { $0.state == .up } + members.filter { $0.state != .up }).prefix(room))
+        }
+        vips.removeAll { vip in
+            var old = topology.vips[vip.path]
+            old?.entryPort = 0
+            return old != vip
         }
     }
 
@@ -110,7 +137,8 @@ struct ServiceObjects {
         for slice in context.slices {
             guard let target = slice.ports.first(where: { $0.name == port.name && $0.transport == port.transport })
             else { continue }
-            for endpoint in slice.endpoints where families.contains(endpoint.address.family) {
+            for endpoint in slice.endpoints
+            where families.contains(endpoint.address.family) && context.topology.isHost(endpoint.address) {
                 let server = Server(address: endpoint.address, port: target.number)
                 if found[server].map({ endpoint.readiness < $0.readiness }) != false { found[server] = endpoint }
             }
@@ -139,7 +167,7 @@ struct ServiceObjects {
             return member
         }
         // Removing a member resets its connections, so a pod that is no endpoint any more stays until it ends.
-        for var member in context.currentPools[pool.path]?.members ?? []
+        for var member in context.topology.pools[pool.path]?.members ?? []
         where endpoints[Server(address: member.address, port: member.port)] == nil {
             (member.state, member.isLeaving, member.host) = (.down, false, context.podHosts[member.address])
             if member.host != nil { members.append(member) }

@@ -13,7 +13,7 @@ package enum Feedback: Sendable, Equatable {
 /// One transaction.
 package struct Batch: Sendable {
     package internal(set) var edit: TopologyEdit
-    /// False if it only isolates existing pods, which no quota may prevent.
+    /// False if it only isolates existing pods or replaces endpoints, which no quota may prevent.
     package internal(set) var countsAgainstQuotas = false
     /// Its units, with the parts of each that have no effect. `nil` stands for the cluster as a whole.
     var units: [Translator.Unit: [Origin?: String]] = [:]
@@ -29,9 +29,16 @@ extension Translator {
 
     package mutating func takeFeedback() -> [Feedback] { exchange(&feedback, with: []) }
 
-    private var nextUnits: [Unit] {
+    /// While this holds, pass in only Services and their slices, and don't retry. Churn in an early stage would starve later ones.
+    package var isAmidStages: Bool { currentStage != nil }
+
+    private var currentStage: Int? {
         let newPods = Unit.newPod(ResourceName("", "")).stage
-        let stage = (0..<Unit.serviceStage).first { !pending[$0].isEmpty && (isCurrent || $0 != newPods) }
+        return (0..<Unit.serviceStage).first { !pending[$0].isEmpty && (isCurrent || $0 != newPods) }
+    }
+
+    private var nextUnits: [Unit] {
+        let stage = currentStage
         let services = pending[Unit.serviceStage].prefix(stage == nil ? batchSize : batchSize / 2)
         return (stage.map { pending[$0].prefix(batchSize - services.count).sorted() } ?? []) + services.sorted()
     }
@@ -54,8 +61,8 @@ extension Translator {
         if refusal != nil, batch.units.count > 1 { return batchSize = batch.units.count / 2 }
         batchSize = min(batchSize * 2, Self.maxBatchSize)
         for (unit, found) in batch.units.sorted(by: { $0.key < $1.key }) {
-            if case .namespace(let name) = unit, let reason = refusal ?? found[nil], closedNamespaces[name] == nil {
-                closedNamespaces[name] = reason
+            if unit.canFailClosed, let reason = refusal ?? found[nil], refusals[unit] == nil {
+                refusals[unit] = reason
                 continue
             }
             // A group with many members takes several transactions.
@@ -83,6 +90,15 @@ extension Translator {
                 default: inventory.policies[origin.name.namespace]?[origin.name.name]?.uid
                 }
             if let uid { feedback.append(.warning(origin, uid: uid, text)) }
+        }
+    }
+}
+
+extension Translator.Unit {
+    fileprivate var canFailClosed: Bool {
+        switch self {
+        case .namespace, .service: true
+        default: false
         }
     }
 }

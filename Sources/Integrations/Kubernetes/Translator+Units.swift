@@ -80,17 +80,7 @@ extension Translator {
         (request.security, request.hostRoutes) = (
             [ObjectNames.nodes], settings.serviceNetworks.filter { families.contains($0.family) }
         )
-        // Its addresses become routes of the host, so they don't follow a subnet that the tenant changes.
-        let kept = edit.topology.port(at: attachment(of: host))
         var port = try edit.connect(attachment(of: host), request) { _ in true }
-        if let kept {
-            (port.addresses, port.mac) = (
-                kept.addresses
-                    + port.addresses.filter { new in
-                        !kept.addresses.contains { $0.address.family == new.address.family }
-                    }, kept.mac
-            )
-        }
         port.ownership.origin = Origin(.node, host).description
         edit.put(port)
     }
@@ -165,12 +155,12 @@ extension Translator {
             try replace(.namespace(name), with: [], &batch.edit)
             return [:]
         }
-        if let reason = closedNamespaces[name] {
+        if let reason = refusals[.namespace(name)] {
             policy = NamespacePolicy(closing: name, of: tenant, in: inventory, because: reason)
         } else if let reason = policy.selections.keys.compactMap({ problems[.group($0)]?[nil] }).min() {
             throw Untranslatable(reason)
         }
-        if closedNamespaces[name] == nil || owned[.namespace(name)] == nil { batch.countsAgainstQuotas = true }
+        if refusals[.namespace(name)] == nil || owned[.namespace(name)] == nil { batch.countsAgainstQuotas = true }
         let pods = group(PodSelection(scope: .namespace(name)).group, for: Origin(.namespace, name))
         try replace(.namespace(name), with: [pods] + policy.chains, &batch.edit)
         return Dictionary(uniqueKeysWithValues: policy.problems.map { ($0, $1) })
@@ -183,19 +173,46 @@ extension Translator {
         }
         let context = ServiceObjects.Context(
             settings: settings, router: try router(in: batch.edit.topology), slices: inventory.slices(of: name),
-            assigned: loadBalancers.assigned[name], currentPools: batch.edit.base.pools, podHosts: podHosts)
-        let objects = ServiceObjects(name, service, context)
+            assigned: loadBalancers.assigned[name], topology: batch.edit.base, podHosts: podHosts,
+            isControlPlane: isControlPlane)
+        var objects = ServiceObjects(name, service, context)
+        if let reason = refusals[.service(name)] { objects.restrictToExisting(because: reason) }
         try replace(.service(name), with: objects.pools + objects.vips, &batch.edit)
-        batch.countsAgainstQuotas = true
-        // An address that another Service has must not take this one's cluster IP down.
-        var reasons = objects.problems.union([loadBalancers.problems[name]].compactMap(\.self))
-        for vip in objects.vips.reversed() where batch.edit.topology.vips[vip.path] != batch.edit.base.vips[vip.path] {
-            var found: [Problem] = []
-            vip.check(in: batch.edit.topology, &found)
-            guard let problem = found.first else { continue }
-            reasons.insert(Untranslatable(problem).description)
-            batch.edit.delete(vip.key)
+        let base = batch.edit.base
+        let changed = objects.vips.filter { batch.edit.topology.vips[$0.path] != base.vips[$0.path] }
+        if !changed.isEmpty
+            || objects.pools.contains(where: { $0.members.count > base.pools[$0.path]?.members.count ?? -1 })
+        {
+            batch.countsAgainstQuotas = true
         }
+        var reasons = objects.problems.union([loadBalancers.problems[name]].compactMap(\.self))
+        for vip in changed.reversed() { reasons.formUnion(removeInvalidAddresses(of: vip, &batch.edit)) }
         return reasons.isEmpty ? [:] : [Origin(.service, name): reasons.sorted().prefix(4).joined(separator: ". ")]
+    }
+
+    /// An address that another Service has must not take this one's other addresses down. Returns the reasons.
+    private func removeInvalidAddresses(of whole: VIP, _ edit: inout TopologyEdit) -> [String] {
+        var (vip, found): (VIP, [Problem]) = (whole, [])
+        vip.check(in: edit.topology, &found)
+        if found.isEmpty { return [] }
+        vip.addresses = whole.addresses.prefix(VIP.maxAddresses).filter { address in
+            var (single, own): (VIP, [Problem]) = (whole, [])
+            single.addresses = [address]
+            single.check(in: edit.topology, &own)
+            return own.isEmpty
+        }
+        if vip.addresses.isEmpty { edit.delete(vip.key) } else { edit.put(vip) }
+        return found.map { "\($0.reason); \($0.remedy)" }
+    }
+
+    private func isControlPlane(_ address: IPAddress, _ port: UInt16) -> Bool {
+        let isOfNode = address.isUnspecified || inventory.nodes.values.contains { $0.addresses.contains(address) }
+        // etcd and kubelet.
+        if isOfNode, [2379, 2380, 10_250].contains(port) { return true }
+        if let apiServer, apiServer.port == Int(port), apiServer.address == address { return true }
+        return inventory.slices(of: ResourceName("default", "kubernetes")).contains { slice in
+            slice.ports.contains { $0.number == port }
+                && slice.endpoints.contains { address.isUnspecified || $0.address == address }
+        }
     }
 }

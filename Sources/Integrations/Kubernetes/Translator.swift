@@ -41,6 +41,8 @@ package struct Translator: Sendable {
     package let tenant: String
     /// False while a watch is down. New pods then wait, because their policies may be unknown.
     package var isCurrent = true
+    /// The address that the controller itself uses, if it is no name.
+    package var apiServer: (address: IPAddress, port: Int)?
     /// The last topology that was observed.
     private(set) var topology = Topology()
     private(set) var settings = KubernetesCluster.Settings.blank
@@ -58,8 +60,8 @@ package struct Translator: Sendable {
     private var staleServices: Set<ResourceName> = []
     var pending = [Set<Unit>](repeating: [], count: Unit.serviceStage + 1)
     var batchSize = Translator.maxBatchSize
-    /// Why the cluster refused a namespace's chains.
-    var closedNamespaces: [String: String] = [:]
+    /// Why the cluster refused a namespace or a Service. These get a smaller translation that fails closed.
+    var refusals: [Unit: String] = [:]
     var problems: [Unit: [Origin?: String]] = [:]
     var feedback: [Feedback] = []
 
@@ -82,6 +84,7 @@ package struct Translator: Sendable {
 
     package mutating func update(namespace name: String, _ namespace: Namespace?) {
         inventory.namespaces[name] = namespace
+        staleNamespaces.insert(name)
         for pod in inventory.pods[name, default: [:]].keys { note(pod: ResourceName(name, pod)) }
         if inventory.namedPorts[name] != nil { noteNamedPorts() }
     }
@@ -107,7 +110,7 @@ package struct Translator: Sendable {
 
     /// Tries again whatever had a problem, since a quota may have been raised or an address freed.
     package mutating func retry() {
-        closedNamespaces = [:]
+        refusals = [:]
         for unit in problems.keys {
             if case .service(let name) = unit { staleServices.insert(name) } else { note(unit) }
         }
@@ -220,7 +223,9 @@ package struct Translator: Sendable {
             for address in node.addresses { attachments[address] = own.first { $0.family == address.family } }
         }
         for namespace in exchange(&staleNamespaces, with: []) {
-            let isUsed = inventory.pods[namespace] != nil || inventory.policies[namespace] != nil
+            let isUsed =
+                inventory.namespaces[namespace] != nil || inventory.pods[namespace] != nil
+                || inventory.policies[namespace] != nil
             let old = exchange(
                 &policies[namespace],
                 with: isUsed ? NamespacePolicy(namespace, of: tenant, in: inventory, attachments: attachments) : nil)
@@ -234,7 +239,7 @@ package struct Translator: Sendable {
                 groups[name] = nil
                 note(group: name)
             }
-            closedNamespaces[namespace] = nil
+            refusals[.namespace(namespace)] = nil
             note(.namespace(namespace))
         }
     }

@@ -17,6 +17,9 @@ package struct KubernetesReconciler: Reconciler {
         var watch: ResourceWatch?
         var failure: (text: String, since: ContinuousClock.Instant)?
         var nextRetry: ContinuousClock.Instant
+        /// A watch that resumes first has to deliver what it missed.
+        var catchingUpUntil: ContinuousClock.Instant?
+        var wasWatchDown = false
     }
 
     private let replica: Replica
@@ -69,21 +72,26 @@ package struct KubernetesReconciler: Reconciler {
         var failure = session.watch?.failure ?? session.watch?.outbox.failure
         if session.watch == nil, !session.isRetired {
             do {
-                session.watch = ResourceWatch(try client(session.kubeconfig)) { [runtime] in runtime.fire(Self.trigger)
+                let client = try client(session.kubeconfig)
+                session.translator.apiServer = try client.serverAddress()
+                session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
             } catch { failure = "\(error)" }
         }
         session.failure = failure.map { ($0, session.failure?.since ?? now) }
         guard session.isRetired || session.watch?.hasListed == true else { return }
         session.watch?.deliver(to: &session.translator)
-        if now >= session.nextRetry {
+        let isDown = session.watch?.failure != nil
+        if exchange(&session.wasWatchDown, with: isDown) { session.catchingUpUntil = now + .seconds(1) }
+        session.translator.isCurrent = !isDown && now >= session.catchingUpUntil ?? now
+        if now >= session.nextRetry, !session.translator.isAmidStages {
             session.translator.retry()
             session.nextRetry = now + Self.retryInterval
         }
         session.translator.observe(replica.withState { $0.topology })
         if session.translator.hasWork {
             try await write(&session.translator, hasQuotas: session.kubeconfig != nil)
-            if session.translator.hasWork { runtime.fire(Self.trigger) }
+            runtime.fire(Self.trigger)
         }
         for feedback in session.translator.takeFeedback() {
             if case .warning(let origin, _, let text) = feedback {

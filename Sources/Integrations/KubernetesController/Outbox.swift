@@ -14,6 +14,11 @@ final class Outbox: Sendable {
         var statuses: [ResourceName: Feedback] = [:]
         var warnings: [Origin: Feedback] = [:]
         var failure: String?
+
+        /// At random, so that one that keeps failing blocks no other.
+        var next: Feedback? {
+            [statuses.randomElement()?.value, warnings.randomElement()?.value].compactMap(\.self).randomElement()
+        }
     }
 
     private let client: KubernetesClient
@@ -41,7 +46,7 @@ final class Outbox: Sendable {
     func run() async {
         for await _ in signal.stream {
             while !Task.isCancelled,
-                let next = state.withLock({ $0.statuses.randomElement()?.value ?? $0.warnings.first?.value })
+                let next = state.withLock({ $0.next })
             {
                 let failure = await send(next)
                 state.withLock { state in

@@ -12,7 +12,9 @@ final class ResourceWatch: Sendable {
     }
 
     let outbox: Outbox
-    private let feeds: [Feed]
+    private let podFeeds: [Feed]
+    private let serviceFeeds: [Feed]
+    private var feeds: [Feed] { podFeeds + serviceFeeds }
     private let tasks: [Task<Void, Never>]
 
     init(_ client: KubernetesClient, onChange: @escaping @Sendable () -> Void) {
@@ -28,17 +30,19 @@ final class ResourceWatch: Sendable {
                 })
         }
         // Pods are taken before policies, so a policy that arrived before a pod is never delivered after it.
-        feeds = [
+        podFeeds = [
             feed("/api/v1/pods", { Pod($0) }, { $0.update(pod: $1, $2) }),
             feed("/api/v1/namespaces", { Namespace($0) }, { $0.update(namespace: $1.name, $2) }),
             feed("/apis/networking.k8s.io/v1/networkpolicies", { NetworkPolicy($0) }, { $0.update(policy: $1, $2) }),
             feed("/api/v1/nodes", { NodeAddresses($0) }, { $0.update(node: $1.name, $2) }),
+        ]
+        serviceFeeds = [
             feed("/api/v1/services", { ServiceSpec($0) }, { $0.update(service: $1, $2) }),
             feed("/apis/discovery.k8s.io/v1/endpointslices", { EndpointSlice($0) }, { $0.update(slice: $1, $2) }),
         ]
         let outbox = Outbox(client)
         self.outbox = outbox
-        tasks = feeds.map { feed in Task { await feed.run() } } + [Task { await outbox.run() }]
+        tasks = (podFeeds + serviceFeeds).map { feed in Task { await feed.run() } } + [Task { await outbox.run() }]
     }
 
     deinit { for task in tasks { task.cancel() } }
@@ -49,7 +53,6 @@ final class ResourceWatch: Sendable {
     var failure: String? { feeds.compactMap { $0.status().failure }.first }
 
     func deliver(to translator: inout Translator) {
-        translator.isCurrent = failure == nil
-        for feed in feeds { feed.deliver(&translator) }
+        for feed in translator.isAmidStages ? serviceFeeds : feeds { feed.deliver(&translator) }
     }
 }

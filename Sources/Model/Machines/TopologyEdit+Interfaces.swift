@@ -172,8 +172,11 @@ extension Topology {
     }
 
     fileprivate func port(named name: String) throws -> Port {
+        // A pod can influence its uuid, and must not make that of a VM ambiguous.
         let uuid = name.lowercased()
-        let found = PortPath(name).map { [ports[$0]].compactMap { $0 } } ?? ports.values.filter { $0.uuid == uuid }
+        let found =
+            PortPath(name).map { [ports[$0]].compactMap { $0 } }
+            ?? ports.values.filter { $0.uuid == uuid && $0.owner != KubernetesCluster.owner }
         guard let port = found.first else {
             throw MachineError(
                 .notFound, name, "there is no such port",

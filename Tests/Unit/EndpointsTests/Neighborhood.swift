@@ -42,6 +42,10 @@ enum Neighborhood {
             addressGroups: { office: [10.0.2.0/24] }
             securityGroups: { open: { in: [{}] } }
             pools: { www: { members: [{ address: 10.0.1.11, port: 80 }] } }
+            kubernetes: { kubeconfig: /acme.conf, serviceNetworks: 10.96.0.0/16 }
+            vips:
+              inner: { router: way, address: 10.96.0.1, port: 80, pool: www }
+              outer: { router: door, address: 0.0.0.0, port: 30080, pool: www, publish: true, clients: 10.0.0.0/8 }
             mirrors:
               audit: { from: [web/vm1], to: provider/sec/ids }
               records: { from: [web], to: ipfix 198.51.100.9 port 4739 }
@@ -57,6 +61,7 @@ enum Neighborhood {
                   tap: { host: h1, interface: a4 }
                   spare: {}
               guests: { hostBridge: vmbr10 }
+              pods: { subnet: 10.244.0.0/16 }
               floor:
                 ports:
                   wall: { host: h1, interface: eth2, trunk: [100], native: none }
@@ -73,6 +78,7 @@ enum Neighborhood {
                 floating: { 203.0.113.21: 10.0.1.11 }
                 vips: [{ address: 10.0.1.80, port: 80, pool: www }]
                 nat: [{ source: 10.0.2.0/24, outPort: gw/provider-outside, action: masquerade }]
+              door: { outside: hosts }
               way: { outside: hosts, reach: [192.0.2.1], publish: [{ port: 80, to: web/vm1 }] }
         """
 

@@ -85,6 +85,18 @@ import Topology
         ("ports/acme/web/spare", #"{"card": "eth0"}"#, false),
         ("ports/acme/web/vm2", #"{"container": "other"}"#, false),
         ("ports/acme/web/vm2", #"{"aliases": ["db"], "sshKeys": ["ssh-ed25519 AAAA"], "userData": "text"}"#, true),
+        ("routers/acme/way", #"{"hostBgp": {"as": 65001, "peers": [{"address": "192.0.2.254", "as": 65000}]}}"#, false),
+        ("vip-objects/acme/inner", #"{"port": 22}"#, true),
+        ("vip-objects/acme/inner", #"{"publish": true}"#, false),
+        ("vip-objects/acme/outer", #"{"port": 22}"#, false),
+        ("vip-objects/acme/outer", #"{"clients": null}"#, false),
+        ("vip-objects/acme/outer", #"{"announce": true}"#, false),
+        ("vip-objects/acme/outer", #"{"healthPort": 22}"#, false),
+        // Owners and Kubernetes
+        ("pools/acme/www", #"{"owner": "kubernetes"}"#, false),
+        ("pools/acme/www", #"{"origin": "service:default/web"}"#, false),
+        ("kubernetes-clusters/acme/default", #"{"kubernetes": {"hostPorts": ["22"]}}"#, false),
+        ("bridges/acme/pods", #"{"subnets": ["fd00:244::/64"]}"#, false),
         // Mirrors
         ("mirrors/acme/own", #"{"enabled": false}"#, true),
         ("mirrors/acme/own", #"{"to": "provider/sec/ids"}"#, false),
@@ -100,7 +112,7 @@ import Topology
         ("hosts/veiled-host", false), ("tenant-defaults/default", false), ("chains/acme/web", true),
         ("ports/acme/web/vm2", true), ("bridges/acme/floor", true), ("mirrors/acme/own", true),
         ("mirrors/acme/audit", false), ("mirrors/acme/records", false), ("ports/acme/gw/provider-edge", false),
-        ("routers/acme/gw", false),
+        ("routers/acme/gw", false), ("kubernetes-clusters/acme/default", false),
     ]
 
     /// Roles with the status that they get; `nil` for the object's tenant.
@@ -194,6 +206,6 @@ import Topology
         let tried = Self.changes.filter { !$0.isTenants }.map(\.patch).joined()
         let missing = ObjectKind.all.flatMap { reserved($0.type.keys) }.filter { !tried.contains("\"\($0)\"") }
         // These need a router with `bgp` and an uplink. The search for crossings sends them.
-        #expect(Set(missing) == ["peers", "snippet", "daemon"])
+        #expect(Set(missing) == ["snippet", "daemon"])
     }
 }

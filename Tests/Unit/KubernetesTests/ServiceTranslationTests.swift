@@ -60,7 +60,7 @@ import Wire
     @Test func `what isn't granted or is taken costs a Service only that part`() throws {
         var cluster = try TranslatedCluster()
         for (number, name) in ["b/first", "a/second"].enumerated() {
-            let others = number == 0 ? "" : ", 198.51.100.1, 10.96.0.1, 192.0.2.100"
+            let others = number == 0 ? "" : ", 203.0.113.2, 198.51.100.1, 10.96.0.1, 192.0.2.100"
             try cluster.set(
                 .service, name,
                 "spec: { clusterIP: 10.96.0.\(number + 1), externalIPs: [203.0.113.1\(others)], ports: [{ port: 80, nodePort: 3\(number)000 }] }"
@@ -70,11 +70,41 @@ import Wire
         #expect(
             Set(cluster.topology.vips.keys.map(\.name)) == [
                 "first.b_tcp-80", "first.b_tcp-80_node", "first.b_tcp-80_external", "second.a_tcp-80",
+                "second.a_tcp-80_external",
             ])
         #expect(cluster.warnings.count == 1)
         try cluster.set(.service, "b/first", nil)
         try cluster.settle()
-        #expect(cluster.topology.vips.published.values.flatMap(\.addresses).map(\.description) == ["203.0.113.1"])
+        #expect(
+            cluster.topology.vips.published.values.flatMap(\.addresses).map(\.description) == [
+                "203.0.113.1", "203.0.113.2",
+            ])
+    }
+
+    @Test func `no Service takes the port of the API server`() throws {
+        var cluster = try TranslatedCluster()
+        try cluster.set(.slice, "default/kubernetes", slice(of: "kubernetes", "{ addresses: [203.0.113.1] }"))
+        try cluster.set(
+            .service, "a/s",
+            "spec: { clusterIP: 10.96.0.2, externalIPs: [203.0.113.1], ports: [{ port: 80 }, { port: 8080 }] }")
+        try cluster.settle()
+        #expect(cluster.topology.vips.published.values.map(\.port) == [80] && cluster.warnings.count == 1)
+    }
+
+    @Test func `at a quota, new source ranges close the load balancer, and endpoints are still replaced`() throws {
+        var cluster = try TranslatedCluster()
+        for (ranges, endpoint) in [("", "10.244.0.5"), ("10.0.0.0/8", "10.244.0.6")] {
+            try cluster.set(
+                .service, "a/s",
+                "spec: { type: LoadBalancer, clusterIP: 10.96.0.2, loadBalancerSourceRanges: [\(ranges)], ports: [{ port: 80 }] }"
+            )
+            try cluster.set(.slice, "a/s-x", slice(of: "s", "{ addresses: [\(endpoint)] }"))
+            try cluster.settle()
+            #expect(
+                cluster.topology.vips.published.isEmpty != ranges.isEmpty
+                    && cluster.members("s.a_tcp-80") == ["\(endpoint) port 8080"])
+            cluster.refuses = { _ in true }
+        }
     }
 
     @Test func `load balancers keep the address of their status, and wait for a free one`() throws {

@@ -162,5 +162,14 @@ import Wire
         _ = host.carry(
             host.packet(IPProtocol.tcp, "t/b/three", "10.0.2.11", 80, "10.0.1.14", 22, via: "t/gw/b"), at: "t/b/three")
         #expect(send(to: "10.0.2.11", via: "t/gw/a", flags: 0x12) == ["t/b/three"])
+
+        let request = host.packet(IPProtocol.tcp, "t/b/three", "10.0.2.11", 80, "10.0.1.14", 22, via: "t/gw/b")
+        for (receiver, expected) in [("10.0.2.11", ["t/b/three"]), ("10.0.1.11", [])] {
+            let error = Frame.icmp(
+                etherSource: host.mac("t/a/confined"), etherDestination: host.mac("t/gw/a"),
+                source: address("10.0.1.14"),
+                destination: address(receiver), type: 3, code: 3, data: Array(request.dropFirst(14)), ttl: 64)
+            #expect(host.outputs(host.send(error, at: "t/a/confined")) == expected)
+        }
     }
 }

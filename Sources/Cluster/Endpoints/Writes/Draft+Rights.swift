@@ -17,6 +17,7 @@ extension Draft {
             allowingJumps: isRollback || call.caller.tenant == nil && call.query["force"] == "true")
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
+            for key in keys where key.kind == KubernetesCluster.kind { try refuseAbandonedPods(key) }
             try refuseUselessTunnels()
             return try refuseContestedAddresses(for: nil)
         }
@@ -45,6 +46,22 @@ extension Draft {
             "write the real one, or export as an operator")
     }
 
+    /// Nothing would bind running pods to another bridge, or maintain the objects of a cluster that is no longer configured.
+    private mutating func refuseAbandonedPods(_ key: ObjectKey) throws(APIError) {
+        guard let bridge = old(key)?.as(KubernetesCluster.self)?.bridge,
+            new(key)?.as(KubernetesCluster.self)?.bridge != bridge
+        else { return }
+        let after = applied(to: topology)
+        let isInUse =
+            new(key) == nil
+            ? after.securityGroups.values(of: bridge.tenant).contains { $0.ownership.owner == KubernetesCluster.owner }
+            : after.ports(of: bridge).contains { $0.owner == KubernetesCluster.owner }
+        guard isInUse else { return }
+        throw .invalid(
+            "tenant \(bridge.tenant)", "still has the objects of its Kubernetes cluster on bridge \(bridge.name)",
+            "keep the kubernetes key and its bridge, or first apply it with retired: true")
+    }
+
     /// Whether a port may take what operators gave it to a new name. It must not leave their limits or mirrors behind.
     private func tenantMayRename(_ old: Port, _ new: Port) -> Bool {
         let bridge = ObjectKey(Bridge.kind, old.path.device)
@@ -62,6 +79,12 @@ extension Draft {
         let before = old(former)
         // The addresses of a leg become routes of its host.
         if before?.as(Port.self)?.owner == HostLeg.owner { return "the host's attachment" }
+        if before?.content.ownership.owner == KubernetesCluster.owner { return "what Kubernetes manages" }
+        if key.kind == Bridge.kind, topology.kubernetesCluster(of: key.path.tenant)?.bridge == key.path,
+            before?.as(Bridge.self)?.networks != new(key)?.as(Bridge.self)?.networks
+        {
+            return "the pod network, which the hosts have routes to"
+        }
         guard let after = new(key) else { return before?.reservedDeletion }
         if let change = after.reservedChange(from: before) { return change }
         return bypassesVLANs(after, before) ? "frames for a port whose VLANs an operator has set" : nil

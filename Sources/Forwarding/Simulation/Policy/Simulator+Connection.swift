@@ -128,6 +128,9 @@ extension Simulator {
         for use in answered where use.zone == place.device && use.tuple == packet {
             return use.isReturn ? .related : .relatedReturn
         }
+        // Otherwise a workload could quote a connection of its own to reach anybody. A router is in the midst of translating both.
+        let isAtRouter = portRecords[Int(max(place.inPort, place.outPort))].isRouter
+        guard isAtRouter || key.ipDestination == packet.source else { return .invalid }
         guard let match = state.connection(packet, zone: place.device, flags: 0) else {
             verdict.missed.append(.connection(packet, zone: place.device))
             return .invalid

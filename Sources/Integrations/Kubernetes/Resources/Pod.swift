@@ -61,8 +61,6 @@ struct Untranslatable: Error, Equatable, CustomStringConvertible {
     let description: String
 
     init(_ description: String) { self.description = description }
-
-    init(_ problem: Problem) { description = "\(problem.reason); \(problem.remedy)" }
 }
 
 extension Value {

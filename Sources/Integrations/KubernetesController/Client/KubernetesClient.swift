@@ -4,6 +4,7 @@ import Fields
 import Linux
 import Synchronization
 import TLS
+import Wire
 
 /// A failed request to Kubernetes' API server.
 package struct KubernetesError: Error, Sendable, Equatable, CustomStringConvertible {
@@ -38,6 +39,12 @@ package struct KubernetesClient: Sendable {
         var config = try Kubeconfig(server: apiServer, authority: .file(Self.serviceAccount + "/ca.crt"))
         config.token = .file(Self.serviceAccount + "/token")
         load = { [config] in config }
+    }
+
+    /// `nil` if the server is given by name.
+    func serverAddress() throws -> (address: IPAddress, port: Int)? {
+        let config = try load()
+        return IPAddress(config.host).map { ($0, config.port) }
     }
 
     /// - Parameter path: may end with a query.

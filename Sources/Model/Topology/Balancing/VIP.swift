@@ -105,7 +105,7 @@ extension VIP: TenantObject, OwnableObject {
             (old?.addresses, old?.transport, old?.port, old?.hosts, old?.router) == (
                 addresses, transport, port, hosts, router
             )
-        return isPublished && !isSame ? "what hosts publish" : nil
+        return isPublished && !(isSame && old?.clients == clients) ? "what hosts publish" : nil
     }
 }
 

@@ -95,7 +95,7 @@ extension Topology {
     }
 
     /// Whether a machine can have the address.
-    func isHost(_ address: IPAddress) -> Bool {
+    package func isHost(_ address: IPAddress) -> Bool {
         if address.isMulticast || (address.high | address.low) == 0 { return false }
         return address.family == .ipv6
             ? address.high != 0 || address.low > 1
