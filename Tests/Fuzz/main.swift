@@ -80,6 +80,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = Claim(String(decoding: bytes, as: UTF8.self), in: "t")
         fuzzKubernetesClient(bytes)
         fuzzKubernetesResources(Array(bytes))
+        _ = OriginName.readings(of: String(decoding: bytes, as: UTF8.self)).map { OriginName.namespace(of: $0.origin) }
         fuzzHypervisors(String(decoding: bytes, as: UTF8.self))
     case 3:
         fuzzEditing(String(decoding: bytes, as: UTF8.self))

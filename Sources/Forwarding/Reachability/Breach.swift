@@ -158,7 +158,7 @@ extension Search {
                 packet = "\(service), a published port,"
             }
             if [way.from, way.to].contains(where: isForeign) { packet = service }
-            let rules = passage.rules.filter { $0.tenant == tenant }.map { "; \($0.list), rule \($0.rule)" }.joined()
+            let rules = reasons(way, passage, for: tenant).map { "; \($0)" }.joined()
             let evidence = "\(packet) from \(ends[0]) reaches \(way.from == way.to ? "its neighbor" : ends[1])\(rules)"
             return (evidence, remedy(closing: way))
         }.min { $0 < $1 }
@@ -181,7 +181,7 @@ extension Search {
         }
         var open: [[TerminalID?]: Services] = [:]
         for (way, passages) in ways(from: claim.from, to: claim.to, services: claim.services, family: claim.family)
-        where !way.isThroughHost {
+        where !way.isThroughHost && way.placement == nil {
             // A workload with a lease could use another address, but doesn't.
             let family = partition.addresses[way.source].samples[0].family
             let undeclared = [way.isFromDeclared ? nil : byID[way.from], way.isToDeclared ? nil : byID[way.to]]
@@ -201,9 +201,20 @@ extension Search {
                 if client == server, case .machines(let number)? = client, partition.ports[number].count == 1 {
                     continue
                 }
-                guard
-                    let closed = Services(claim.services).subtracting(open[[client, server]] ?? Services()).ranges.first
-                else { continue }
+                var (server, missing) = (
+                    server, Services(claim.services).subtracting(open[[client, server]] ?? Services())
+                )
+                if !missing.isEmpty, let ports = server.map(partition.ports(of:)) {
+                    // VIP objects may lead to each port of the class.
+                    guard
+                        let port = ports.first(where: {
+                            !missing.isSubset(of: open[[client, .server($0)]] ?? Services())
+                        })
+                    else { continue }
+                    missing.subtract(open[[client, .server(port)]] ?? Services())
+                    if byID[.server(port)] != nil { server = .server(port) }
+                }
+                guard let closed = missing.ranges.first else { continue }
                 return explain(
                     closed.lowerBound, from: client.flatMap { byID[$0] }, to: server.flatMap { byID[$0] },
                     (claim.from, claim.to, claim.family))
@@ -230,14 +241,15 @@ extension Search {
                 }
                 guard let target = free.first(where: { $0.family == source.family && $0 != source }) else { continue }
                 let probe = FirstPacket(source: source, destination: target, service: service)
-                return "\(probe.tuple) from \(client.port.path)" + describe(prober.send(probe, from: client).stop)
+                return "\(probe.tuple) from \(client.port.displayName)"
+                    + describe(prober.send(probe, from: client).stop)
             }
         }
         return
             "no \(Service.words(Services(service..<service + 1))[0]) gets from \(client.map { "\($0.port.path)" } ?? "there") to \(server.map { "\($0.port.path)" } ?? "there")"
     }
 
-    private func describe(_ stop: ProbeResult.Stop?) -> String {
+    func describe(_ stop: ProbeResult.Stop?) -> String {
         guard let stop else { return " has no way there" }
         let subject = stop.isOfAnswer ? " arrives, but its answer" : ""
         guard let reason = stop.reason, let port = stop.port.map(prober.fabric.path) else {
@@ -246,7 +258,14 @@ extension Search {
         guard port.device.tenant == tenant ?? port.device.tenant else {
             return subject + " is dropped outside the tenant"
         }
-        let rule = stop.rule.flatMap(prober.fabric.name).map { "\($0.list), rule \($0.rule): \($0.text)" }
-        return subject + " is dropped at \(port): \(rule ?? reason.rawValue)"
+        let rule = stop.rule.flatMap(prober.fabric.name).map { rule in
+            let policies =
+                region.whole.generatedChain(of: rule)?.policies(behind: rule.rule, droppedAt: region.whole.ports[port])
+                ?? []
+            return policies.isEmpty
+                ? "\(rule.list), rule \(rule.rule): \(rule.text)" : "not allowed by " + policies.joined(separator: ", ")
+        }
+        let place = region.whole.ports[port]?.displayName ?? "\(port)"
+        return subject + " is dropped at \(place): \(rule ?? reason.rawValue)"
     }
 }

@@ -26,6 +26,12 @@ struct Distinctions {
     /// Whether its rules also read the answers of known connections.
     var readsAnswers = false
     var gap: Gap?
+    /// For each rule with `sender: same-host`, the port group that the sender must be in; `nil`: none.
+    private var localSenders: Set<String?> = []
+
+    func readsHost(of sender: Port) -> Bool {
+        localSenders.contains { $0.map { sender.groups.contains($0) || sender.security.contains($0) } ?? true }
+    }
 
     private init(gap: Gap) { self.gap = gap }
 
@@ -39,6 +45,9 @@ struct Distinctions {
         destinationPorts = edges(conditions.flatMap { $0.destinationPorts?.value ?? [] } + ports)
         sourcePorts = edges(conditions.flatMap { $0.sourcePorts?.value ?? [] })
         readsAnswers = key.kind == Chain.kind
+        for rule in conditions where rule.sender == .sameHost {
+            localSenders.insert(rule.ingressPortGroup.flatMap { $0.isInverted ? nil : $0.value })
+        }
         if let odd = conditions.compactMap(\.ipProtocol?.value).first(where: Service.extensionHeaders.contains) {
             gap = Gap(tenant: key.tenant, text: "\(key) names the protocol \(odd), which wasn't tried")
         }
@@ -51,14 +60,17 @@ struct Distinctions {
 
     static func all(in model: Topology, of region: Region) -> [Tag: Distinctions] {
         var found: [Tag: Distinctions] = [:]
-        for chain in model.chains.values {
+        for chain in region.all(\.chains) {
             found[.chain(chain.path)] = Distinctions(chain.rules.map(\.condition), of: chain.key)
         }
         for group in model.securityGroups.values {
             found[.portGroup(group.path)] = Distinctions(
                 (group.inward + group.outward).map { $0.condition(isInward: true) { $0 } }, of: group.key)
         }
-        for router in model.routers.values where !router.translation.isEmpty {
+        let redirected = region.vips.isEmpty ? [] : Set(region.redirections.flatMap(\.to))
+        // Other frontends are only probed one by one.
+        let indirect = region.vips.filter { $0.addresses.contains(where: redirected.contains) }.map(\.port)
+        for router in model.routers.values where model.translates(router) {
             let rules = router.translation.rules
             let targets = rules.compactMap {
                 if case .destination(let target) = $0.action { target.ports } else { nil }
@@ -67,7 +79,9 @@ struct Distinctions {
             let members = router.translation.virtual.flatMap {
                 model.pools[DevicePath(tenant: router.path.tenant, name: $0.pool)]?.members ?? []
             }
-            let served = members.compactMap(\.port).map { PortRange($0, $0) }
+            let tracked = region.whole.routers[router.path].map(region.trackedServers) ?? [:]
+            let ofVIPs: [UInt16] = indirect + tracked.keys.compactMap { Service.parts(of: $0).port }
+            let served = (members.compactMap(\.port) + ofVIPs).map { PortRange($0, $0) }
             found[.router(router.path)] = Distinctions(
                 rules.map(\.condition), ports: targets + served + router.translation.virtual.flatMap(\.ports),
                 of: router.key)

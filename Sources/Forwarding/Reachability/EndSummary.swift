@@ -11,6 +11,8 @@ struct EndSummary {
     /// The addresses of ports, by tenant.
     private let assigned: [String: Addresses]
     private let exits: Set<TerminalID>
+    private var origins: [PortPath: (name: String, namespace: OriginName?)] = [:]
+    private var namespaceSizes: [OriginName: Int] = [:]
 
     /// - Parameter setSizes: the member counts of the sets that may be named.
     init(_ search: Search, setSizes: [PortSet: Int]) {
@@ -19,12 +21,37 @@ struct EndSummary {
         assigned = Dictionary(grouping: search.region.machines + search.region.fixtures, by: \.path.device.tenant)
             .mapValues { Addresses(addresses: $0.flatMap(\.addresses).map(\.address).sorted()) }
         exits = Set(search.terminals.filter { $0.leadsOutside && !search.isForeign($0.id) }.map(\.id))
+        for port in search.region.machines {
+            guard let origin = port.ownership.origin else { continue }
+            let namespace = OriginName.namespace(of: origin).map {
+                OriginName(tenant: port.path.device.tenant, origin: $0)
+            }
+            origins[port.path] = (origin, namespace)
+            if let namespace { namespaceSizes[namespace, default: 0] += 1 }
+        }
     }
 
-    func text(of end: Opening.End, _ ids: Set<TerminalID>, _ addresses: Addresses, preposition: String) -> String {
+    /// See ``Opening/End/origins``.
+    func origins(of ids: Set<TerminalID>) -> [String]? {
+        let ports = origins.isEmpty ? [] : Set(ids.flatMap(search.partition.ports(of:)))
+        guard ports.contains(where: { origins[$0] != nil }) else { return nil }
+        return Dictionary(grouping: ports) { origins[$0]?.namespace }.flatMap { namespace, members -> [String] in
+            if let namespace, members.count > 1, members.count == namespaceSizes[namespace] {
+                return [namespace.origin]
+            }
+            return members.map { origins[$0]?.name ?? "\($0)" }
+        }.sorted()
+    }
+
+    func text(
+        of end: Opening.End, _ ids: Set<TerminalID>, _ addresses: Addresses, origins: [String]?, preposition: String
+    ) -> String {
         var (end, preposition) = (end, preposition)
         let terminals = ids.compactMap { search.byID[$0] }
         if end.kind == "ports" { nameSets(of: terminals, in: &end) }
+        if let origins, origins.count <= max(end.count, Opening.End.briefCount) {
+            (end.names, end.count) = (origins, origins.count)
+        }
         if end.kind == "outside", ids == exits { (end.names, end.count) = ([], 0) }
         guard let family = addresses.family, !terminals.isEmpty else { return end.words(preposition) }
         let absent = Addresses(all: family).subtracting(addresses)
@@ -64,9 +91,7 @@ struct EndSummary {
         end.names += rest.flatMap { ports(of: $0).prefix(Opening.End.briefCount) }.sorted().map(\.description)
     }
 
-    private func ports(of terminal: Terminal) -> [PortPath] {
-        if case .machines(let number) = terminal.id { search.partition.ports[number] } else { [terminal.port.path] }
-    }
+    private func ports(of terminal: Terminal) -> [PortPath] { search.partition.ports(of: terminal.id) }
 }
 
 /// Ports that one name can stand for. Of sets with the same members, the earlier case is named.

@@ -31,6 +31,11 @@ struct ProbeResult {
         /// Whether it arrived for an address of the machine itself.
         var isDeclared: Bool
         var rules: [RuleReference]
+        /// The model that the references belong to.
+        var prober: ModelProber
+        /// The first VIP object on its way.
+        var vip: DevicePath?
+        var placement: Placement?
     }
     struct PortList: Hashable {
         var rules: Tag
@@ -53,6 +58,18 @@ struct ProbeResult {
     var sourcePorts: [PortList: [Int]] = [:]
     /// Whether routing ends every packet between the two addresses.
     var isHopeless = true
+    /// Whether it met a rule with `sender: same-host` that may match.
+    var readsHost = false
+    /// Whether a VIP object chose the client itself.
+    var hasLooped = false
+
+    /// Ends the span where that of the same probe under other conditions ends.
+    mutating func narrow(by other: ProbeResult) {
+        span = min(span, other.span)
+        sourcePorts.merge(other.sourcePorts) { $1 }
+        isHopeless = isHopeless && other.isHopeless
+        readsHost = readsHost || other.readsHost
+    }
 }
 
 /// Sends probes and their answers through a model, by the code that forwards.
@@ -65,21 +82,54 @@ final class ModelProber {
     /// Gaps that depend on where workloads run. Like moves, they leave expectations alone.
     var notes: Set<Gap> = []
     private let budget: Budget
+    private let partition: Partition
+    private var vips: [Tag: [Frontend: DevicePath]] = [:]
+    private var reasons: [[RuleReference]: [RuleName]] = [:]
     private let state = ProbeState()
     private var simulator: Simulator
 
     /// Groups and their guards treat DHCP by rules of their own.
     private static let dhcpPorts: Set<UInt16> = [67, 68, 546, 547]
 
-    init(_ region: Region, _ partition: Partition, budget: Budget) {
-        let model = region.model(keeping: partition.kept)
+    init(_ region: Region, _ partition: Partition, budget: Budget, sharesHost: Bool = false) {
+        let model = region.model(keeping: partition.kept, sharesHost: sharesHost)
+        self.partition = partition
         self.budget = budget
         fabric = Fabric(model, localHost: Region.host)
         distinctions = Distinctions.all(in: model, of: region)
         simulator = Simulator(fabric: fabric, state: state)
         simulator.choices = state.choices
         addTerminals(region, partition)
+        for vip in region.vips {
+            let entries = vip.isPublished ? Transit.families.compactMap { entry(of: vip.path, $0) } : []
+            for frontend in vip.frontends + entries { vips[.router(vip.routerPath), default: [:]][frontend] = vip.path }
+        }
     }
+
+    /// Where the model's host sends the connections of a published VIP.
+    func entry(of path: DevicePath, _ family: AddressFamily) -> Frontend? {
+        guard let vip = fabric.topology.vips[path] else { return nil }
+        let address = fabric.topology.routers[vip.routerPath]?.translation.vipEntries.first { $0.family == family }
+        return address.map { Frontend(address: $0, service: vip.entryService) }
+    }
+
+    /// Built-in rules are the same in all security groups, so they explain nothing. Nor do the jumps that a program generated.
+    func reasons(_ rules: [RuleReference]) -> [RuleName] {
+        if let known = reasons[rules] { return known }
+        let names = rules.compactMap { reference -> RuleName? in
+            guard let name = fabric.name(of: reference), !name.isBuiltIn else { return nil }
+            if let chain = fabric.topology.generatedChain(of: name),
+                case .jump = chain.rules[Int(reference.rule)].action
+            {
+                return nil
+            }
+            return name
+        }
+        reasons[rules] = names
+        return names
+    }
+
+    func terminal(at path: PortPath) -> Terminal? { fabric.port(path).flatMap { terminals[$0] } }
 
     private func addTerminals(_ region: Region, _ partition: Partition) {
         let model = fabric.topology
@@ -123,6 +173,21 @@ final class ModelProber {
     }
 
     func send(_ probe: FirstPacket, from client: Terminal) -> ProbeResult {
+        var result = tryAllChoices(probe, from: client)
+        // A sample's connection to itself says nothing about the rest of its class, so the second sample tries that server.
+        guard result.hasLooped, let twin = partition.ports(of: client.id).dropFirst().first.flatMap(terminal) else {
+            return result
+        }
+        var probe = probe
+        probe.source = zip(client.declared, twin.declared).first { $0.0 == probe.source }?.1 ?? probe.source
+        let other = tryAllChoices(probe, from: twin)
+        result.narrow(by: other)
+        result.arrivals += other.arrivals.filter { $0.at == .server(client.port.path) }
+        result.stop = result.stop ?? other.stop
+        return result
+    }
+
+    private func tryAllChoices(_ probe: FirstPacket, from client: Terminal) -> ProbeResult {
         var result = ProbeResult(span: Service.endOfKind(probe.service) - probe.service)
         let tuple = probe.tuple
         if tuple.ipProtocol == IPProtocol.udp, Self.dhcpPorts.contains(tuple.destinationPort) { result.span = 1 }
@@ -140,6 +205,7 @@ final class ModelProber {
 
     private func nextHop(to address: IPAddress, from client: Terminal) -> MACAddress? {
         if client.port.kind == .router { return client.port.mac }
+        if client.routed?.contains(address.number) == false { return nil }
         let declared = neighbor(address, of: client.index)
         if client.onLink.contains(address.number) {
             if let declared { return declared }
@@ -155,7 +221,7 @@ final class ModelProber {
         _ tuple: ConnectionTuple, _ service: Int, _ client: Terminal, _ mac: MACAddress, _ result: inout ProbeResult
     ) {
         let delivery = simulate(tuple, from: client, to: mac, answering: nil)
-        narrow(&result, service, isAnswer: false)
+        narrow(&result, service, from: client, isAnswer: false)
         let ends: [DropReason?] = [
             .noRoute, .neighborUnreachable, .directedBroadcast, .blackhole, .rejected, .consumed,
         ]
@@ -164,11 +230,26 @@ final class ModelProber {
         budget.take(rules.count / 8)
         state.connections = simulator.verdict.connections
         state.translations = simulator.verdict.translations
-        let arrival: ProbeResult.Arrival
+        let vip = usedVIP
+        if vip != nil, state.translations.contains(where: { client.declared.contains($0.reply.source) }) {
+            result.hasLooped = true
+            // Every server would have a row for itself.
+            guard partition.parties.contains(.port(client.port.path)) else { return }
+        }
+        var arrival: ProbeResult.Arrival
         if let (server, seen) = delivery {
             // Hosts pass on only what they can translate.
             if server.port.path.isOutside, service != Service.ping, Service.parts(of: service).port == nil { return }
-            arrival = .init(at: server.id, isDeclared: server.declared.contains(seen.ipDestination), rules: rules)
+            arrival = .init(
+                at: server.id, isDeclared: server.declared.contains(seen.ipDestination), rules: rules, prober: self,
+                vip: vip)
+            if vip != nil, arrival.isDeclared, partition.ports(of: server.id).count > 1 {
+                arrival.at = .server(server.port.path)
+            }
+            if server.routed?.contains(seen.ipSource.number) == false {
+                result.stop = .init(reason: .noRoute, port: server.index, isOfAnswer: true)
+                return
+            }
             let back = server.onLink.contains(seen.ipSource.number) ? neighbor(seen.ipSource, of: server.index) : nil
             _ = simulate(
                 seen.tuple.reversed, from: server, to: back ?? seen.etherSource,
@@ -176,15 +257,23 @@ final class ModelProber {
         } else if service == Service.ping, simulator.verdict.drop == .consumed,
             let echo = simulator.verdict.packets.first
         {
-            arrival = .init(at: .router(fabric.path(echo.port).device), isDeclared: false, rules: rules)
+            arrival = .init(at: .router(fabric.path(echo.port).device), isDeclared: false, rules: rules, prober: self)
             Self.parse(echo.frame) {
                 simulator.simulateGenerated($0, leaving: echo.port, isRouted: echo.isRouted, answers: echo.answers)
             }
         } else {
             return noteStop(&result, isOfAnswer: false)
         }
-        narrow(&result, service, isAnswer: true)
+        narrow(&result, service, from: delivery?.0, isAnswer: true)
         if isAnswered(tuple, client) { result.arrivals.append(arrival) } else { noteStop(&result, isOfAnswer: true) }
+    }
+
+    private var usedVIP: DevicePath? {
+        for use in state.translations where !vips.isEmpty {
+            let service = Service.number(use.original.ipProtocol, port: use.original.destinationPort)
+            if let vip = vips[use.zone]?[Frontend(address: use.original.destination, service: service)] { return vip }
+        }
+        return nil
     }
 
     private func isAnswered(_ tuple: ConnectionTuple, _ client: Terminal) -> Bool {
@@ -205,12 +294,13 @@ final class ModelProber {
     }
 
     /// Ends the span at the next distinction of anything that the last simulation read.
-    private func narrow(_ result: inout ProbeResult, _ service: Int, isAnswer: Bool) {
+    private func narrow(_ result: inout ProbeResult, _ service: Int, from sender: Terminal?, isAnswer: Bool) {
         let port = Service.parts(of: service).port
         let isNew = !isAnswer || simulator.verdict.missed.contains { if case .connection = $0 { true } else { false } }
         for tag in simulator.verdict.tags {
             guard let read = distinctions[tag] else { continue }
             if let gap = read.gap { gaps.insert(gap) }
+            if let sender, read.readsHost(of: sender.port) { result.readsHost = true }
             guard let port else {
                 result.span = min(result.span, read.protocols.distance(above: service))
                 continue

@@ -16,6 +16,8 @@ package struct Opening: Codable, Sendable, Equatable {
         package var addresses: [String]
         /// The same in a few words, for display. Nodes up to 0.4.0 send none.
         package var summary: String?
+        /// If some of the ports have an origin: the first hundred by these names, with whole namespaces as one.
+        package var origins: [String]?
     }
 
     package var from: End
@@ -88,6 +90,8 @@ extension Search {
         -> [Opening]
     {
         let view = viewer.map { TenantView($0, self) }
+        let frontends = Set(
+            partition.vips.filter { viewer ?? $0.path.tenant == $0.path.tenant }.flatMap(\.frontends).map(\.address))
         var rows: [Row: Set<ConnectionTuple>] = [:]
         for (way, passages) in ways {
             var to = end(way.to, way.destination, isDeclared: way.isToDeclared, view)
@@ -95,6 +99,9 @@ extension Search {
                 Transit.network($0).contains(partition.addresses[way.destination].samples[0])
             }
             if isOfHosts { to.addresses = Addresses() }
+            if let address = way.frontend, frontends.contains(address) {
+                to.addresses = Addresses(addresses: [address])
+            }
             // A family that one of the machines lacks is no restriction worth telling.
             let machines = [way.isFromDeclared ? way.from : nil, way.isToDeclared ? way.to : nil].compactMap {
                 $0.flatMap { byID[$0] }
@@ -109,9 +116,7 @@ extension Search {
                     services: passage.services,
                     families: lacking.union([passage.probe.source.family]), sourcePort: passage.probe.sourcePort,
                     rules: (way.isThroughHost ? ["a host publishes the port"] : [])
-                        + passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map {
-                            "\($0.list), rule \($0.rule)"
-                        })
+                        + reasons(way, passage, for: viewer))
                 rows[row, default: []].formUnion(users?(way, passage) ?? [])
             }
         }
@@ -123,9 +128,15 @@ extension Search {
         rows.merge(\.to.terminals, []) { $0.formUnion($1) }
         if rows.isEmpty { return [] }
         let summary = EndSummary(self, setSizes: setSizes)
+        var known: [String: [Row.End: Opening.End]] = [:]
         func summarized(_ end: Row.End, _ preposition: String) -> Opening.End {
+            if let same = known[preposition]?[end] { return same }
             var whole = describe(end)
-            whole.summary = summary.text(of: whole, end.terminals, end.addresses, preposition: preposition)
+            let origins = end.kind == "ports" ? summary.origins(of: end.terminals) : nil
+            whole.origins = origins.map { Array($0.prefix(Self.mostNames)) }
+            whole.summary = summary.text(
+                of: whole, end.terminals, end.addresses, origins: origins, preposition: preposition)
+            known[preposition, default: [:]][end] = whole
             return whole
         }
         return rows.map { row, open in
@@ -137,6 +148,18 @@ extension Search {
                 connections: users == nil ? nil : open.count)
         }
         .sorted { $0.order.lexicographicallyPrecedes($1.order) }
+    }
+
+    /// What opens a way. Generated objects are named by their origins.
+    func reasons(_ way: Way, _ passage: OpenServices, for viewer: String?) -> [String] {
+        var found = way.placement.map { [$0.rawValue] } ?? []
+        if let vip = passage.vip, viewer ?? vip.tenant == vip.tenant {
+            found.append(region.whole.vips[vip]?.ownership.origin ?? "VIP \(vip)")
+        }
+        return found
+            + passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map {
+                "\(region.whole.generatedChain(of: $0)?.ownership.origin ?? $0.list), rule \($0.rule)"
+            }
     }
 
     /// Lets single machines count as their own clients where they all reach each other, so that one row says it.
@@ -190,6 +213,7 @@ extension Search {
     func name(of id: TerminalID) -> String {
         switch id {
         case .machines(let number): "\(partition.ports[number][0])"
+        case .server(let port): "\(port)"
         case .edge(let port): port.isOutside ? "\(port.device)" : "\(port)"
         case .router(let path): "\(path)"
         }

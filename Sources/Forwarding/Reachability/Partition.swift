@@ -21,6 +21,12 @@ struct Partition {
     private(set) var changed: Set<Int> = []
     private(set) var families: Set<AddressFamily> = []
     let parties: [Party]
+    /// The ports and the VIP objects of the parties that name an origin.
+    private(set) var namedPorts: [Party: Set<PortPath>] = [:]
+    private(set) var namedVIPs: [Party: Set<DevicePath>] = [:]
+    /// The VIP objects of all versions, and their ports by address.
+    private(set) var vips: [VIP] = []
+    private(set) var frontends: [IPAddress: Services] = [:]
     private var marks = AddressMarks([])
     private var classOfMark: [Int: Int] = [:]
 
@@ -39,13 +45,29 @@ struct Partition {
         var named = Set(versions.flatMap(\.namedPorts))
         for case .network(let network) in parties { stated.insert(Addresses(networks: [network])) }
         for case .port(let path) in parties { named.insert(path) }
-        for region in versions {
+        for (version, region) in versions.enumerated() {
             families.formUnion(region.networks.map(\.family))
+            vips += region.vips.filter { version == 0 || versions[0].whole.vips[$0.path] != $0 }
+        }
+        for frontend in vips.flatMap(\.frontends) {
+            frontends[frontend.address, default: Services()].formUnion(frontend.services)
+        }
+        for party in parties {
+            guard let origin = party.origin else { continue }
+            namedPorts[party] = Set(versions[0].whole.workloads(of: origin).map(\.path))
+            let own = versions[0].whole.vips(of: origin)
+            if !own.isEmpty { namedVIPs[party] = Set(own.map(\.path)) }
         }
         if families.isEmpty { families = [.ipv4] }
         stated.formUnion(families.map(Addresses.init(all:)))
         var marked = stated.flatMap { set in set.ranges.map { [mark = set.hashValue] in (range: $0, mark: mark) } }
-        let machines = Self.refine(Self.machines(versions, named: named), AddressMarks(marked))
+        var machines = Self.machines(versions, named: named)
+        for (number, members) in namedPorts.values.enumerated() {
+            for place in machines.indices where members.contains(machines[place].path) {
+                machines[place].mark = Self.blend(machines[place].mark, number)
+            }
+        }
+        machines = Self.refine(machines, AddressMarks(marked))
         for machine in machines {
             for (place, number) in machine.addresses.enumerated() where number < .max {
                 marked.append((number..<number + 1, Self.blend(machine.mark, place)))
@@ -53,7 +75,16 @@ struct Partition {
         }
         marks = AddressMarks(marked)
         makeAddressClasses()
-        makePortClasses(machines)
+        makePortClasses(machines, servers: versions.flatMap { $0.vips.flatMap($0.whole.servers) })
+    }
+
+    /// Empty for a router.
+    func ports(of id: TerminalID) -> [PortPath] {
+        switch id {
+        case .machines(let number): ports[number]
+        case .server(let path), .edge(let path): [path]
+        case .router: []
+        }
     }
 
     func addressClass(of address: IPAddress) -> Int? { classOfMark[marks[address.number]] }
@@ -79,13 +110,14 @@ struct Partition {
     private static func machines(_ versions: [Region], named: Set<PortPath>) -> [Machine] {
         var machines: [Machine] = []
         var places: [PortPath: Int] = [:]
+        let groups = Set(versions.flatMap(\.namedGroups))
         for (version, region) in versions.enumerated() {
             for port in region.machines {
                 let place = (version == 0 ? nil : places[port.path]) ?? machines.count
                 if place == machines.count { machines.append(Machine(path: port.path)) }
                 if versions.count > 1 { places[port.path] = place }
                 let mark =
-                    port.likeness(isNamed: named.contains(port.path))
+                    port.likeness(isNamed: named.contains(port.path), namedGroups: groups)
                     &+ (region.whole.assumptions.leased[port.path]?.count ?? 0)
                 let numbers = port.addresses.map(\.address.number)
                 machines[place].isChanged = machines[place].firstMark != mark || machines[place].addresses != numbers
@@ -123,7 +155,7 @@ struct Partition {
         }
     }
 
-    private mutating func makePortClasses(_ machines: [Machine]) {
+    private mutating func makePortClasses(_ machines: [Machine], servers: [PoolMember]) {
         var classes = Array(Dictionary(grouping: machines.indices) { machines[$0].mark }.values)
         for place in classes.indices {
             // The same samples on every run.
@@ -136,6 +168,7 @@ struct Partition {
         }
         classes.sort { machines[$0[0]].path < machines[$1[0]].path }
         let used = Set(addresses.flatMap(\.samples).map(\.number) + classes.flatMap { machines[$0[0]].addresses })
+            .union(servers.map(\.address.number))
         for (place, members) in classes.enumerated() {
             ports.append(members.map { machines[$0].path })
             if machines[members[0]].isChanged { changed.insert(place) }
@@ -149,12 +182,13 @@ struct Partition {
 
 extension Port {
     /// A hash of all that decisions read of a machine's port, except its addresses.
-    fileprivate func likeness(isNamed: Bool) -> Int {
+    fileprivate func likeness(isNamed: Bool, namedGroups: Set<String>) -> Int {
         var hasher = Hasher()
         hasher.combine(path.device)
         hasher.combine(isEnabled)
         hasher.combine(vlan)
-        hasher.combine(groups)
+        hasher.combine(groups.isEmpty ? groups : groups.intersection(namedGroups))
+        if owner == Port.attachmentOwner { hasher.combine(hostRoutes) }
         hasher.combine(security)
         hasher.combine(filters)
         hasher.combine(leadsOutside)

@@ -63,15 +63,6 @@ package struct Impact: Codable, Sendable {
     ) {
         let topologies = [before.prepared(), after.prepared()]
         let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind.layout != .tenantField }
-        let groups = keys.filter { $0.kind == SecurityGroup.kind }.map { Party.group($0.path) }
-        // Changes of groups and machines concern only connections of these machines.
-        let isLocal = keys.allSatisfy { key in
-            key.kind == SecurityGroup.kind
-                || key.kind == Port.kind
-                    && topologies.allSatisfy {
-                        $0[key]?.as(Port.self).map { $0.kind == .bridge && $0.peer == nil } ?? true
-                    }
-        }
         let seeds = Set(keys.map(\.tenant)).flatMap { tenant in topologies.flatMap { $0.devices(of: tenant) } }
         var found: Set<Gap> = []
         for devices in Region.split(seeds, in: topologies) where !budget.isSpent {
@@ -79,12 +70,15 @@ package struct Impact: Codable, Sendable {
             guard versions.allSatisfy({ budget.take($0.weight) }) else { break }
             let partition = Partition(versions, parties: [])
             let searches = versions.map { Search($0, partition, tenant: viewer, budget: budget) }
-            var focus = Set(partition.changed.map(TerminalID.machines))
-            for search in searches {
-                focus.formUnion(
-                    search.terminals.filter { end in groups.contains { search.includes($0, end) } }.map(\.id))
+            let scope = ChangeScope(keys, searches)
+            var vips = VIPFocus(changed: scope.vips)
+            if !budget.affords(scope.vipProbes) {
+                vips.triesOthers = false
+                found.insert(Gap(text: "connections to unchanged VIPs weren't compared, because there are too many"))
             }
-            let ways = searches.map { $0.ways(from: .anything, to: .anything) { !isLocal || focus.contains($0) } }
+            let ways = searches.map {
+                $0.ways(from: .anything, to: .anything, vips: vips) { scope.ends?.contains($0) ?? true }
+            }
             found.formUnion(searches.flatMap { $0.takeGaps() })
             // Half a search would show what it missed as closed.
             if budget.isSpent { break }
@@ -99,7 +93,9 @@ package struct Impact: Codable, Sendable {
 
 extension Search {
     fileprivate func obstacle(from: Party, to: Party) -> String? {
-        guard case .port = from, let client = terminals.first(where: { includes(from, $0) }) else { return nil }
+        guard from.tenant != nil, let client = terminals.first(where: { includes(from, $0) }) else { return nil }
+        if let vips = partition.namedVIPs[to] { return explain(vips, from: client) }
+        guard case .port = from else { return nil }
         switch to {
         case .network: return explain(Service.ping, from: client, to: nil, (from, to, nil))
         case .port:
@@ -122,10 +118,14 @@ extension Search {
         ) { $1 }
         return { way, passage in
             let owners = [way.from, way.to].map { byID[$0]?.tenant }
+            let published =
+                Transit.isEntry(passage.probe.destination) ? passage.vip.flatMap { region.whole.vips[$0] } : nil
             return Set(
                 (byClasses[[way.source, way.destination]] ?? []).filter { zone, tuple in
-                    owners.contains(tenants[zone])
-                        && passage.services.contains(Service.number(tuple.ipProtocol, port: tuple.destinationPort))
+                    guard owners.contains(tenants[zone]) else { return false }
+                    let service = Service.number(tuple.ipProtocol, port: tuple.destinationPort)
+                    if let published, way.frontend != nil { return service == published.entryService }
+                    return passage.services.contains(service) && way.frontend ?? tuple.destination == tuple.destination
                 }.map(\.tuple))
         }
     }
@@ -135,8 +135,10 @@ extension [Way: [OpenServices]] {
     fileprivate func subtracting(_ other: Self) -> Self {
         var rest: Self = [:]
         for (way, passages) in self {
+            var anywhere = way
+            anywhere.placement = nil
+            let others = (other[way] ?? []) + (way == anywhere ? [] : other[anywhere] ?? [])
             for var passage in passages {
-                let others = other[way] ?? []
                 passage.services.subtract(
                     (passage.probe.sourcePort == FirstPacket.usualPort ? others.usual : others).services)
                 if !passage.services.isEmpty { rest[way, default: []].append(passage) }

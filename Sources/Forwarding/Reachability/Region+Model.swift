@@ -8,7 +8,9 @@ extension Region {
 
     /// The topology that samples are simulated in. All machines run, also at unbound ports, and on one host. Uplinks lead everywhere, services in line
     /// let everything pass, and nothing answers in a bridge's name.
-    func model(keeping kept: [PortPath: Int]) -> Topology {
+    ///
+    /// - Parameter sharesHost: whether `sender: same-host` matches between different ports.
+    func model(keeping kept: [PortPath: Int], sharesHost: Bool) -> Topology {
         var model = Topology()
         var host = Host(name: Self.host)
         // No examined address, so that no packet is taken for the host's.
@@ -18,6 +20,16 @@ extension Region {
         for kind in [Chain.kind, PortGroup.kind, AddressGroup.kind, SecurityGroup.kind, Pool.kind] {
             for key in tenants.flatMap({ whole.keys(of: kind, tenant: $0) }) { model[key] = whole[key] }
         }
+        for var pool in model.pools.values where pool.members.contains(where: { $0.host != nil }) {
+            for place in pool.members.indices { pool.members[place].host = Self.host }
+            model.pools[pool.path] = pool
+        }
+        for chain in model.chains.values where !sharesHost {
+            for place in chain.rules.indices where chain.rules[place].condition.sender == .sameHost {
+                model.chains[chain.path]?.rules[place].condition.sender = .samePort
+            }
+        }
+        for vip in vips { model.vips[vip.path] = vip }
         for router in routers { model.routers[router.path] = router.publishingEverywhere }
         model.assumptions = whole.assumptions
         for bridge in bridges {
@@ -62,6 +74,7 @@ extension Region {
             plain.allowed = .init(Transit.families.map { AllowedAddress(.all($0)) })
         }
         plain.filters = port.filters
+        if port.owner == Port.attachmentOwner { plain.owner = port.owner }
         plain.granted = port.granted
         plain.published = port.published
         return plain

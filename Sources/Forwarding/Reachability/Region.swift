@@ -8,6 +8,7 @@ struct Region {
     let devices: Set<DevicePath>
     let routers: [Router]
     let bridges: [Bridge]
+    let vips: [VIP]
     let tenants: Set<String>
     /// The ports of routers, and the links of bridges.
     private(set) var fixtures: [Port] = []
@@ -48,6 +49,7 @@ struct Region {
         self.devices = devices
         routers = devices.sorted().compactMap { topology.routers[$0] }
         bridges = devices.sorted().compactMap { topology.bridges[$0] }
+        vips = routers.flatMap { topology.vips.of($0.path) }
         tenants = Set(devices.map(\.tenant))
         for router in routers { fixtures += topology.ports(of: router.path).filter { !$0.isMonitor } }
         networks = Set(bridges.flatMap(\.subnets) + fixtures.flatMap(\.addresses).map(\.network))
@@ -116,7 +118,22 @@ struct Region {
         } + routers.flatMap { router in router.publications.compactMap { $0.machine(behind: router.path) } }
     }
 
-    /// Addresses that routers translate, with those that they may become.
+    /// The names of the port groups that rules read.
+    var namedGroups: [String] {
+        conditions.flatMap { [$1.inPortGroup, $1.outPortGroup, $1.ingressPortGroup].compactMap { $0?.value } }
+    }
+
+    /// The networks that every host routes back to its attachment, so that they never lead outside.
+    var hostRouted: Addresses {
+        let attachments = Dictionary(grouping: machines.filter { !$0.hostRoutes.isEmpty }, by: \.host)
+        if attachments.isEmpty { return Addresses() }
+        let routed = whole.hosts.keys.filter(whole.forwards).map {
+            Addresses(networks: (attachments[$0] ?? []).flatMap(\.hostRoutes))
+        }
+        return routed.reduce(routed.first ?? Addresses()) { $0.intersection($1) }
+    }
+
+    /// Addresses that routers' own lists translate, with those that they may become.
     var redirections: [(tenant: String, from: Addresses, to: [IPAddress])] {
         routers.flatMap { router in
             let tenant = router.path.tenant
@@ -184,8 +201,9 @@ struct Region {
                 single += (0..<target.count).map(target.address)
             }
         }
+        networks.formUnion(machines.flatMap(\.hostRoutes))
         lists.formUnion((networks + single.map { Prefix($0) }).map { [$0] })
-        return Set(lists.map(Addresses.init(networks:)) + redirections.map(\.from) + [unusable])
+        return Set(lists.map(Addresses.init(networks:)) + redirections.map(\.from) + [unusable]).union(vipAddresses)
     }
 }
 

@@ -97,35 +97,53 @@ extension Search {
                 guard let destination = partition.addressClass(of: entry), destinations.contains(destination) else {
                     continue
                 }
-                let hosts = hostSamples(entry.family)
-                // Workloads of the publishing host itself appear with its transit address.
-                let transit = Transit.hosts([Region.host]).values.joined().filter { $0.family == entry.family }
-                var inbound: [(arrival: ProbeResult.Arrival, passage: OpenServices)] = []
-                for source in hosts + transit {
-                    walk(
-                        FirstPacket(source: source, destination: entry, service: 0), open.intersection(services),
-                        from: edge
-                    ) { arrival, passage in
-                        if ends(arrival, entry, in: to) { inbound.append((arrival, passage())) }
-                    }
-                }
-                for client in inbound.isEmpty ? [] : clients {
-                    for (source, outbound) in egress(of: client, in: from, to: hosts, inbound.map(\.passage).services) {
-                        for (arrival, passage) in inbound where arrival.at != client.id {
-                            let way = Way(
-                                from: client.id, to: arrival.at, source: source, destination: destination,
-                                isFromDeclared: client.declared.contains(outbound.probe.source),
-                                isToDeclared: arrival.isDeclared, isThroughHost: true)
-                            found[way, default: []].add(
-                                OpenServices(
-                                    services: outbound.services.intersection(passage.services),
-                                    rules: outbound.rules + passage.rules, probe: outbound.probe))
-                        }
-                    }
-                }
+                let inbound = inbound(by: edge, to: entry, open.intersection(services)) { ends($0, entry, in: to) }
+                join(clients, in: from, by: hostSamples(entry.family), to: inbound) { found[$0, default: []].add($1) }
             }
         }
         return found
+    }
+
+    typealias Inbound = [(arrival: ProbeResult.Arrival, passage: OpenServices)]
+
+    /// The second half of a way through a host.
+    func inbound(
+        by edge: Terminal, to entry: IPAddress, _ services: Services, where counts: (ProbeResult.Arrival) -> Bool
+    ) -> Inbound {
+        // Workloads of the publishing host itself appear with its transit address.
+        let transit = Transit.hosts([Region.host]).values.joined().filter { $0.family == entry.family }
+        var found: Inbound = []
+        for source in hostSamples(entry.family) + transit {
+            walk(FirstPacket(source: source, destination: entry, service: 0), services, from: edge) {
+                arrival, passage in
+                if counts(arrival) { found.append((arrival, passage())) }
+            }
+        }
+        return found
+    }
+
+    /// Puts the ways of workloads to some addresses of hosts before the second half.
+    func join(
+        _ clients: [Terminal], in from: Party, by hosts: [IPAddress], to inbound: Inbound,
+        _ add: (Way, OpenServices) -> Void
+    ) {
+        guard let destination = inbound.first.flatMap({ partition.addressClass(of: $0.passage.probe.destination) })
+        else { return }
+        for client in clients where client.port.kind == .bridge && !isForeign(client.id) && !budget.isSpent {
+            for (source, outbound) in egress(of: client, in: from, to: hosts, inbound.map(\.passage).services) {
+                for (arrival, passage) in inbound where arrival.at != client.id {
+                    let way = Way(
+                        from: client.id, to: arrival.at, source: source, destination: destination,
+                        isFromDeclared: client.declared.contains(outbound.probe.source),
+                        isToDeclared: arrival.isDeclared, isThroughHost: true)
+                    add(
+                        way,
+                        OpenServices(
+                            services: outbound.services.intersection(passage.services),
+                            rules: outbound.rules + passage.rules, probe: outbound.probe, vip: passage.vip))
+                }
+            }
+        }
     }
 
     private func egress(of client: Terminal, in party: Party, to hosts: [IPAddress], _ services: Services) -> [(
@@ -136,7 +154,9 @@ extension Search {
             for host in hosts where host.family == address.family {
                 walk(FirstPacket(source: address, destination: host, service: 0), services, from: client) {
                     arrival, passage in
-                    if byID[arrival.at]?.port.path.isOutside == true { found.append((source, passage())) }
+                    if byID[arrival.at]?.port.path.isOutside == true, arrival.vip == nil {
+                        found.append((source, passage()))
+                    }
                 }
             }
         }
@@ -144,7 +164,7 @@ extension Search {
     }
 
     /// One address of the hosts from each class. Without a cluster, an address for documentation stands in.
-    private func hostSamples(_ family: AddressFamily) -> [IPAddress] {
+    func hostSamples(_ family: AddressFamily) -> [IPAddress] {
         let known = Set(
             region.whole.hosts.values.flatMap(\.tunnelAddresses.values) + region.published.flatMap(\.hostAddresses)
         ).filter { $0.family == family }
@@ -158,13 +178,14 @@ extension Search {
             redirected.isDisjoint(Addresses(networks: [network])),
             !servers.isEmpty, servers.allSatisfy({ $0.port.kind == .router })
         else { return }
-        for entry in region.published
-        where entry.hostAddresses.isEmpty
-            && clients.contains(where: { $0.port.path.isOutside && $0.port.path.device == entry.router })
-        {
+        let routers =
+            region.published.filter(\.hostAddresses.isEmpty).map(\.router)
+            + region.vips.filter { $0.addresses.contains(where: \.isUnspecified) }.map(\.routerPath)
+        for router in Set(routers)
+        where clients.contains(where: { $0.port.path.isOutside && $0.port.path.device == router }) {
             prober.gaps.insert(
                 Gap(
-                    tenant: entry.router.tenant,
+                    tenant: router.tenant,
                     text: "only a cluster knows whether \(network) has a host that publishes ports"))
         }
     }

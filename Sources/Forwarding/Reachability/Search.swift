@@ -16,6 +16,10 @@ struct Way: Hashable {
     var isToDeclared: Bool
     /// Whether the client is a workload that connects to a published port.
     var isThroughHost = false
+    /// `nil`: wherever client and server run.
+    var placement: Placement?
+    /// For a port of a VIP object, its address in place of the whole class.
+    var frontend: IPAddress?
 }
 
 /// The services that the same rules open on a way.
@@ -24,10 +28,21 @@ struct OpenServices {
     var rules: [RuleName]
     /// Of its first service.
     var probe: FirstPacket
+    var vip: DevicePath?
 }
 
 /// Finds all ways between two parties in one version of a region.
 struct Search {
+    struct Question {
+        var from: Party
+        var to: Party
+        var services: Range<Int>
+        var family: AddressFamily?
+
+        /// For all clients together, the way from outside says the same.
+        var includesWaysThroughHosts: Bool { from != .anything && from != .outside && to != .outside }
+    }
+
     let region: Region
     let partition: Partition
     let prober: ModelProber
@@ -40,7 +55,11 @@ struct Search {
     let redirected: Addresses
     /// Then a translation of some services may change their route.
     private let routesBySource: Bool
-    private let budget: Budget
+    let budget: Budget
+    private let placements: PlacementProber
+    /// The ports that may appear as ``TerminalID/server(_:)``.
+    private let singleServers: [Terminal]
+    private let hostRouted: Addresses
 
     init(_ region: Region, _ partition: Partition, tenant: String?, budget: Budget) {
         self.region = region
@@ -55,10 +74,24 @@ struct Search {
                 true
             }
         }.sorted { $0.port.path < $1.port.path }
-        byID = Dictionary(uniqueKeysWithValues: terminals.map { ($0.id, $0) })
-        redirections = region.redirections
+        placements = PlacementProber(region, partition, budget: budget)
+        singleServers = prober.terminals.values.filter { !region.vips.isEmpty && $0.port.kind == .bridge }.map {
+            var server = $0
+            server.id = .server($0.port.path)
+            return server
+        }
+        byID = Dictionary(uniqueKeysWithValues: (terminals + singleServers).map { ($0.id, $0) })
+        hostRouted = region.hostRouted
+        let ofRouters = region.redirections
+        // Only a VIP that another translation leads to is a step on the way from other addresses.
+        let targets = Set(ofRouters.flatMap(\.to) + region.vips.flatMap(region.whole.servers).map(\.address))
+        redirections =
+            ofRouters
+            + region.vips.filter { $0.addresses.contains(where: targets.contains) }.map {
+                ($0.path.tenant, Addresses(addresses: $0.addresses), region.whole.servers(of: $0).map(\.address))
+            }
         routesBySource = region.routers.contains { $0.routes.contains { $0.source != nil } }
-        redirected = Addresses(redirections.flatMap(\.from.ranges))
+        redirected = Addresses(ofRouters.flatMap(\.from.ranges))
     }
 
     /// The gaps since the last call.
@@ -82,20 +115,31 @@ struct Search {
                 && !terminal.addresses.isDisjoint(Addresses(networks: [network]))
         case .port(let path): terminal.port.path == path
         case .device(let path): terminal.port.path.device == path
-        case .group(let path): terminal.tenant == path.tenant && terminal.port.security.contains(path.name)
+        case .group(let path):
+            partition.namedPorts[party]?.contains(terminal.port.path)
+                ?? (terminal.tenant == path.tenant && terminal.port.security.contains(path.name))
         }
     }
 
     /// - Parameter focus: one end must be among these.
     func ways(
         from: Party, to: Party, services: Range<Int> = Service.all, family: AddressFamily? = nil,
-        focus: (TerminalID) -> Bool = { _ in true }
+        vips: VIPFocus = VIPFocus(), focus: (TerminalID) -> Bool = { _ in true }
     ) -> [Way: [OpenServices]] {
-        func isFocused(_ id: TerminalID) -> Bool { !isForeign(id) && focus(id) }
+        func isFocused(_ id: TerminalID) -> Bool {
+            if case .server(let path) = id, let number = partition.kept[path] { return isFocused(.machines(number)) }
+            return !isForeign(id) && focus(id)
+        }
+        let question = Question(from: from, to: to, services: services, family: family)
         guard budget.take(terminals.count / 16) else { return [:] }
         let servers = terminals.filter { includes(to, $0) }
-        let all = to == .anything ? Array(partition.addresses.indices) : destinations(of: servers, to)
-        let focused = destinations(of: servers.filter { isFocused($0.id) }, to)
+        let receivers = servers + singleServers.filter { includes(to, $0) }
+        let wanted = to == .anything ? nil : destinations(of: receivers, to)
+        let inFocus = destinations(of: receivers.filter { isFocused($0.id) }, to)
+        // A Service is reached only at its VIPs.
+        let isService = partition.namedVIPs[to] != nil
+        let all = isService ? [] : wanted.map(partition.addressClasses) ?? Array(partition.addresses.indices)
+        let focused = isService ? [] : partition.addressClasses(in: inFocus)
         let clients = terminals.filter { includes(from, $0) }
         // Any address may be behind a trunk.
         let trunks =
@@ -105,10 +149,9 @@ struct Search {
         var found: [Way: [OpenServices]] = [:]
         notePublishedGaps(of: servers, hasStrangers: from.tenant == nil)
         noteUnknownHosts(from: clients, to: to, servers)
-        // For all clients together, the way from outside says the same.
-        if from != .anything, from != .outside, to != .outside {
+        if question.includesWaysThroughHosts {
             found = waysThroughHosts(
-                from: clients.filter { $0.port.kind == .bridge && !isForeign($0.id) }, in: from, to: to,
+                from: clients, in: from, to: to,
                 destinations: all, Services(services), family)
         }
         var pairs = 0
@@ -129,25 +172,33 @@ struct Search {
                     else { continue }
                     let asked =
                         published.map { ($0[target] ?? Services()).intersection(Services(services)) }
-                        ?? Services(services)
+                        ?? partition.frontends[target].map(Services(services).subtracting) ?? Services(services)
                     walk(FirstPacket(source: address, destination: target, service: 0), asked, from: client) {
                         arrival, passage in
                         guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {
                             return
                         }
-                        // Hosts forward nothing to the transit network.
-                        if case .edge(let port) = arrival.at, port.isOutside, Transit.contains(Prefix(target)) {
-                            return
-                        }
+                        if isLost(arrival, target) { return }
                         let way = Way(
                             from: client.id, to: arrival.at, source: source, destination: destination,
-                            isFromDeclared: client.declared.contains(address), isToDeclared: arrival.isDeclared)
+                            isFromDeclared: client.declared.contains(address), isToDeclared: arrival.isDeclared,
+                            placement: arrival.placement)
                         found[way, default: []].add(passage())
                     }
                 }
             }
         }
+        if !partition.vips.isEmpty {
+            addVIPWays(to: &found, question, wanted: wanted, focused: inFocus, vips, isFocused)
+        }
         return found
+    }
+
+    /// Hosts forward nothing to the transit network, nor back to their attachments.
+    func isLost(_ arrival: ProbeResult.Arrival, _ target: IPAddress) -> Bool {
+        guard case .edge(let port) = arrival.at, arrival.vip == nil, port.isOutside else { return false }
+        return Transit.contains(Prefix(target))
+            || hostRouted.contains(target.number) && !redirected.contains(target.number)
     }
 
     /// Probes the first service, then the first that may fare differently, and so on. The same for source ports.
@@ -164,12 +215,14 @@ struct Search {
             for range in services.ranges {
                 probe.service = range.lowerBound
                 while probe.service < range.upperBound, !budget.isSpent {
-                    let result = prober.send(probe, from: client)
+                    var result = prober.send(probe, from: client)
+                    if result.readsHost { prober.gaps.formUnion(placements.complete(&result, of: probe, from: client)) }
                     let end = min(probe.service + result.span, range.upperBound)
                     for arrival in result.arrivals {
                         take(arrival) {
                             OpenServices(
-                                services: Services(probe.service..<end), rules: reasons(arrival.rules), probe: probe)
+                                services: Services(probe.service..<end), rules: arrival.prober.reasons(arrival.rules),
+                                probe: probe, vip: arrival.vip)
                         }
                     }
                     if result.isHopeless, !routesBySource, !redirected.contains(probe.destination.number) { return }
@@ -185,11 +238,6 @@ struct Search {
         }
     }
 
-    /// Built-in rules are the same in all security groups, so they explain nothing.
-    private func reasons(_ rules: [RuleReference]) -> [RuleName] {
-        rules.compactMap(prober.fabric.name).filter { !$0.isBuiltIn }
-    }
-
     func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {
         let server = byID[arrival.at]
         switch party {
@@ -198,8 +246,10 @@ struct Search {
             return server != nil && isForeign(arrival.at) || server?.port.leadsOutside == true
                 || server?.leadsOutside == true && !arrival.isDeclared
         case .network(let network):
-            let isTranslated = arrival.isDeclared && !isForeign(arrival.at) && redirected.contains(asked.number)
-            return network.contains(asked) || Transit.isEntry(asked) && namesHosts(party)
+            let isTranslated =
+                arrival.isDeclared && !isForeign(arrival.at)
+                && (arrival.vip != nil || redirected.contains(asked.number))
+            return network.contains(asked) && !asked.isUnspecified || Transit.isEntry(asked) && namesHosts(party)
                 || isTranslated && asked.family == network.family
                     && server?.declared.contains(where: network.contains) == true
         default: return server.map { includes(party, $0) } ?? false
@@ -222,8 +272,8 @@ struct Search {
             }
     }
 
-    /// The classes of all addresses by which packets may come to some terminals.
-    private func destinations(of servers: [Terminal], _ party: Party) -> [Int] {
+    /// All addresses by which packets may come to some terminals.
+    private func destinations(of servers: [Terminal], _ party: Party) -> Addresses {
         var found = servers.contains { !$0.beyond.isEmpty } ? .routed : Addresses(servers.flatMap(\.addresses.ranges))
         if case .network(let network) = party { found = Addresses(networks: [network]) }
         if namesHosts(party) { found.formUnion(Addresses(networks: Transit.families.map(Transit.entryNetwork))) }
@@ -233,7 +283,7 @@ struct Search {
                 found.formUnion(redirection.from)
             }
         }
-        return partition.addressClasses(in: found)
+        return found
     }
 
     private func noteGaps(of ends: [Terminal], hasStrangers: Bool) {
@@ -270,7 +320,9 @@ extension [OpenServices] {
         if passage.probe.sourcePort != FirstPacket.usualPort { passage.services.subtract(services) }
         guard let first = passage.services.ranges.first else { return }
         passage.probe.service = first.lowerBound
-        if let same = firstIndex(where: { $0.rules == passage.rules && $0.probe.sourcePort == passage.probe.sourcePort }
+        if let same = firstIndex(where: {
+            $0.rules == passage.rules && $0.vip == passage.vip && $0.probe.sourcePort == passage.probe.sourcePort
+        }
         ) {
             self[same].services.formUnion(passage.services)
         } else {

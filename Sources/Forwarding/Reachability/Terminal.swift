@@ -7,6 +7,8 @@ import Wire
 enum TerminalID: Hashable {
     /// A class of ``Partition/ports``.
     case machines(Int)
+    /// One port of a larger class, which a VIP object leads to.
+    case server(PortPath)
     /// A router's port to the outside.
     case edge(PortPath)
     /// A router itself, which answers pings.
@@ -15,7 +17,7 @@ enum TerminalID: Hashable {
 
 /// A port of a model where connections begin or end.
 struct Terminal {
-    let id: TerminalID
+    var id: TerminalID
     /// As it is configured.
     let port: Port
     let index: PortIndex
@@ -28,6 +30,8 @@ struct Terminal {
     /// The addresses that it sends to without a router.
     var onLink = Addresses()
     var gateways: [Port] = []
+    /// Of a host's attachment: the only addresses that the host sends here.
+    var routed: Addresses?
     /// Whether DHCP leased all of ``declared``.
     var isLeased = false
 
@@ -70,6 +74,8 @@ struct BroadcastDomain {
 }
 
 extension Port {
+    var displayName: String { ownership.origin ?? "\(path)" }
+
     /// The routes by a router's port.
     fileprivate func routes(in model: Topology) -> [(destination: Prefix, gateway: IPAddress?)] {
         (model.routers[path.device]?.routes ?? []).compactMap { route in
@@ -101,6 +107,7 @@ extension Terminal {
         self.init(id: .machines(number), port: port, index: index, gateways: domain.gateways, isLeased: isLeased)
         let networks = declared.isEmpty || isLeased ? Array(domain.networks) : port.addresses.map(\.network)
         onLink = networks.isEmpty ? .routed : Addresses(networks: networks)
+        if port.owner == Port.attachmentOwner { routed = onLink.union(Addresses(networks: port.hostRoutes)) }
         spare = Addresses(networks: port.allowed.map(\.prefix))
         if declared.isEmpty || isLeased { spare.formUnion(onLink) }
         spare.subtract(Addresses(addresses: networks.flatMap(\.unusable)))

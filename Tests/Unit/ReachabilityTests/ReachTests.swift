@@ -45,8 +45,10 @@ import Wire
             var topology = try draw(network.manifest)
             func compare(_ what: String, _ rows: [Opening], _ truth: Set<Reached>) {
                 // Without ports, a machine's packet to its own floating address can't be told from the answer.
+                // Its connections to itself through a VIP object aren't listed.
                 let wrong = expand(rows, topology, network).symmetricDifference(truth).first {
-                    $0.client != $0.server || [1, 6, 17].contains($0.ipProtocol)
+                    $0.client != $0.server
+                        || [1, 6, 17].contains($0.ipProtocol) && !network.vips.contains($0.destination)
                 }
                 #expect(
                     wrong == nil,
@@ -70,7 +72,7 @@ import Wire
                 tcp.filter { $0.port == 80 && $0.client.hasPrefix("t/b1") && $0.server.hasPrefix("t/b2") }.map {
                     [$0.client, $0.server]
                 })
-            let broken = topology.breaches(of: "t").map(\.expectation)
+            let broken = topology.breaches(of: "t", budget: ample).map(\.expectation)
             #expect(broken.contains(expectations.claims[0]) == (pairs.count < 9), "SELVAGE_SEED=\(seed)")
             if tcp.contains(where: { $0.port == 81 && $0.client == "t/edge/up" && $0.server.hasPrefix("t/b3") }) {
                 #expect(broken.contains(expectations.claims[1]), "SELVAGE_SEED=\(seed)")
@@ -80,7 +82,8 @@ import Wire
             let changed = try draw(network.manifest)
             let later = SinglePackets(changed, network).reached
             let impact = Impact(
-                of: changed.keys.filter { changed[$0] != topology[$0] }, from: topology, to: changed, viewer: nil,
+                of: (changed.keys + topology.keys).filter { changed[$0] != topology[$0] }, from: topology, to: changed,
+                viewer: nil,
                 budget: ample
             ) { _ in [] }
             compare("opens", impact.opens, later.subtracting(truth))
