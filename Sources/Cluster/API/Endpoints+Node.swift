@@ -160,8 +160,7 @@ struct NodeEndpoints {
                         "port": port, "packet": packet,
                         "flow": call.caller.role == .operator ? call.query["flow"] ?? "" : "false",
                     ], host: host
-                ).limited(
-                    to: call.caller.tenant)
+                ).limited(to: call.caller.tenant).explained(in: topology)
             }
             let host = call.caller.tenant == nil ? call.query["host"] : nil
             func askOwnerOfDestination() async throws -> TraceAnswer {
@@ -173,6 +172,13 @@ struct NodeEndpoints {
                     $0.tunnelAddresses.values.contains(address) || known[$0.name]?.contains(address) == true
                 }) {
                     return try await ask(Tracer.outside, packet, host: owner.name)
+                }
+                let port = try? PacketDescription(parsing: packet).destinationPort
+                let vips = topology.vips.published.values.filter {
+                    $0.addresses.contains(address) && call.caller.tenant ?? $0.path.tenant == $0.path.tenant
+                }
+                if let vip = vips.first(where: { $0.port == port }), let owner = topology.host(publishing: vip) {
+                    return try await ask(Tracer.outside, packet, host: owner)
                 }
                 for name in topology.hosts.keys.sorted() where call.caller.tenant == nil {
                     if let answer = try? await ask(Tracer.outside, packet, host: name) { return answer }

@@ -20,6 +20,14 @@ package struct Sighting: Codable, Sendable {
         package var rule: String?
         /// Whether a flood left no room for their addresses.
         package var isSummary: Bool
+        /// The origins of the two ports, and of the VIP that the sender addressed.
+        package var fromOrigin: String?
+        package var toOrigin: String?
+        package var vipOrigin: String?
+        /// The origins of the policies that allowed the packets, or that didn't.
+        package var policies: [String]?
+        /// The program that manages the rule.
+        package var ruleOwner: String?
 
         package init(
             host: String? = nil, from: String? = nil, to: String? = nil, source: String? = nil,

@@ -63,6 +63,9 @@ package struct VirtualAnswer: Codable, Sendable {
     package var ports: [String]
     package var pool: String
     package var members: [Member]
+    /// For a VIP object, its name and origin.
+    package var vip: String?
+    package var origin: String?
 
     package init(router: String, address: String, protocol: String, ports: [String], pool: String, members: [Member]) {
         self.router = router
@@ -88,6 +91,9 @@ package struct PublishedAnswer: Codable, Sendable {
     package var targets: String
     /// The router or the container's port that has the setting.
     package var owner: String
+    /// For a VIP object, its name and origin.
+    package var vip: String?
+    package var origin: String?
 
     package init(hosts: [String], address: String?, protocol: String, ports: String, targets: String, owner: String) {
         (self.hosts, self.address, self.protocol) = (hosts, address, `protocol`)

@@ -18,6 +18,10 @@ package struct TraceAnswer: Codable, Sendable {
     /// Traces of the packets in `detours`, in order.
     package var next: [TraceAnswer] = []
     package var denial: TraceDenial?
+    /// The origin of each step's object, or an empty text. `nil` if none has one.
+    package var origins: [String]?
+    /// Topic and text of what Services and policies decided.
+    package var summary: [[String]]?
 
     package init(
         host: String, revision: UInt64, steps: [[String]], verdict: String, match: [[String]], flow: String,

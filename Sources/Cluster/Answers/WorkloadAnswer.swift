@@ -17,6 +17,7 @@ package struct WorkloadAnswer: Codable, Sendable {
     /// The port's security groups, or else the default groups of its bridge.
     package var groups: [String]
     package var owner: String?
+    package var origin: String?
 
     package init(_ port: Port, in topology: Topology, state: String, addresses: [String]) {
         self.port = "\(port.path)"
@@ -24,6 +25,7 @@ package struct WorkloadAnswer: Codable, Sendable {
         self.addresses = addresses
         bridge = "\(port.path.device)"
         (host, interface, owner) = (port.host, port.interface, port.owner)
+        origin = port.ownership.origin
         mac = port.awaitsMAC ? nil : "\(port.mac)"
         groups = topology.security(of: port).sorted()
     }

@@ -202,6 +202,9 @@ static const struct {
     BEGIN("views/search.js")
 #embed "Page/views/search.js"
     END
+    BEGIN("views/services.js")
+#embed "Page/views/services.js"
+    END
     BEGIN("views/theme.js")
 #embed "Page/views/theme.js"
     END

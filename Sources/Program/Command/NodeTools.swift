@@ -18,6 +18,7 @@ struct TraceCommand: ReportingCommand {
 
             Examples:
                 selvage trace vm1 sql1 tcp 5432
+                selvage trace pod:default/client service:default/web tcp 80
                 selvage trace outside 192.0.2.2 tcp 80 from 198.51.100.10
                 selvage trace acme/web/vm1 'icmp to 10.0.2.21'
                 selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
@@ -49,8 +50,11 @@ struct TraceCommand: ReportingCommand {
 
     private func show(_ answer: TraceAnswer) {
         print("\(answer.host)  revision \(answer.revision)")
-        let steps = answer.steps.map { [pad($0[0], 6), $0[1], $0[2]] }
+        var steps = answer.steps.map { [pad($0[0], 6), $0[1], $0[2]] }
+        for (place, origin) in zip(steps.indices, answer.origins ?? []) where !origin.isEmpty && output.format != .wide
+        { steps[place][1] = origin }
         for line in Columns.lines(steps, width: output.width.map { $0 - 2 }) { print("  " + line) }
+        for line in answer.summary ?? [] { print("\(pad(line[0], 7))  \(line[1])") }
         print("verdict  \(answer.verdict)")
         print("match    " + answer.match.map { "\($0[0])=\($0[1])" }.joined(separator: ", "))
         print("flow     \(answer.flow)")

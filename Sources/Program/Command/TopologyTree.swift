@@ -19,6 +19,12 @@ func tree(_ topology: Topology) -> [String] {
             for port in topology.ports(of: path) { lines.append("    " + line(port)) }
             for route in router.routes { lines.append("    route \(route)") }
             for publication in router.publications { lines.append("    publish \(publication.summary)") }
+            for vip in topology.vips.of(path) {
+                let addresses = vip.addresses.map(\.description).joined(separator: ", ")
+                lines.append(
+                    "    vip \(vip.path.name)  \(addresses) \(vip.transport) \(vip.port)  -> pool \(vip.pool)"
+                        + (vip.isPublished ? "  (published)" : ""))
+            }
         }
     }
     return lines

@@ -47,7 +47,7 @@ def connects():
 
 def tour(page):
     """Stops at each view, and at each tab of each kind of object."""
-    for route in "overview", "workloads", "groups", "traffic", "traffic?show=top", "history", "edit", TRACE:
+    for route in "overview", "workloads", "services", "groups", "traffic", "traffic?show=top", "history", "edit", TRACE:
         visit(page, route)
         yield
     for route in OBJECTS:

@@ -13,7 +13,7 @@ from pathlib import Path
 from stage import EMPTY, SHOP, Stage, click, fill, largest, settle, visit
 
 TRACE = "map?from=acme/office/desk&to=acme/db/sql1&service=tcp+5432"
-VIEWS = {view: view for view in ("overview", "map", "workloads", "groups", "traffic", "history", "edit")}
+VIEWS = {view: view for view in ("overview", "map", "workloads", "services", "groups", "traffic", "history", "edit")}
 FURTHER = {
     "shop": {
         "trace": TRACE,

@@ -27,7 +27,9 @@ struct MapEndpoints {
             .query("device", .name(2), "Only ports of this `tenant/device`."),
             .query("limit", .integer(1...1000), "Default: 20."),
         ]
-        return list("search", "Ports, devices, groups, chains and pools by name, address or MAC.", parameters) {
+        return list(
+            "search", "Ports, devices, groups, chains, VIPs and pools by name, origin, address or MAC.", parameters
+        ) {
             call, state, facts in
             ObjectSearch(String((call.query["text"] ?? "").prefix(256)), in: state.topology, facts)
                 .rows(

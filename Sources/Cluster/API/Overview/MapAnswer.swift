@@ -66,6 +66,7 @@ extension MapAnswer.Device {
         guard let router else { return }
         if router.outside == .hosts { exits.append("hosts") }
         let own = Set(router.translation.floating.map(\.address) + router.translation.virtual.map(\.address))
+            .union(topology.vips.of(path).flatMap(\.addresses).filter { !$0.isUnspecified })
         addresses = own.sorted().prefix(MapAnswer.mostListed).map(\.description)
         hasNAT = !router.translation.rules.isEmpty || router.outside == .hosts
     }

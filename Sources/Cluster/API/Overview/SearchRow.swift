@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Glibc
+import Reachability
 import Topology
 import Wire
 
@@ -25,6 +26,7 @@ struct SearchRow: Codable, Sendable {
     var interface: String?
     /// A ``PortState``.
     var state: String?
+    var origin: String?
 }
 
 extension SearchRow {
@@ -33,17 +35,18 @@ extension SearchRow {
             kind: Port.kind.name, name: "\(port.path)", addresses: facts.addresses(of: port),
             groups: facts.topology.security(of: port).sorted(),
             mac: "\(port.mac)", host: port.host, interface: port.guest?.interface ?? port.interface,
-            state: facts.hosts.state(of: port).rawValue)
+            state: facts.hosts.state(of: port).rawValue, origin: port.ownership.origin)
     }
 }
 
-/// Finds objects by a part of their name, address or MAC.
+/// Finds objects by a part of their name, origin, address or MAC.
 struct ObjectSearch {
     let text: String
     let topology: Topology
     let facts: PortFacts
+    private let origins: [OriginName]
 
-    private static let kinds = [Router.kind, Bridge.kind, SecurityGroup.kind, Chain.kind, Pool.kind]
+    private static let kinds = [Router.kind, Bridge.kind, SecurityGroup.kind, Chain.kind, VIP.kind, Pool.kind]
 
     init(_ text: String, in topology: Topology, _ facts: PortFacts) {
         // Addresses and MACs have several spellings.
@@ -51,22 +54,27 @@ struct ObjectSearch {
             IPAddress(text)?.description ?? MACAddress(String(text.map { $0 == "-" ? ":" : $0 }))?.description ?? text
         self.topology = topology
         self.facts = facts
+        origins = OriginName.readings(of: text)
     }
 
     /// Exact matches first. With a device, only its ports, the worst first.
     func rows(of tenant: String?, device: DevicePath?, limit: Int) -> TableAnswer<SearchRow> {
         let others = device == nil ? Self.kinds.flatMap { topology.keys(of: $0, tenant: tenant).sorted() }.map(row) : []
         let devices = device.map { [$0] } ?? (Array(topology.routers.keys) + topology.bridges.keys).sorted()
-        var exact = others.filter { isExact($0.name, $0.addresses) }
-        var partial = others.filter { !isExact($0.name, $0.addresses) && fits([$0.name] + $0.addresses) }
+        var exact = others.filter { isExact($0) }
+        var partial = others.filter {
+            !isExact($0) && fits([$0.name, $0.origin ?? ""] + $0.addresses + policies(of: $0))
+        }
         var count = exact.count + partial.count
         for path in devices where tenant ?? path.tenant == path.tenant {
             let found = topology.ports.ports(of: path).filter { isListed($0) && fits($0) }
-            let wanted = partial.count < limit ? found : found.filter { isExact($0.path.name, facts.addresses(of: $0)) }
+            let wanted =
+                partial.count < limit
+                ? found : found.filter { isExact($0.path.name, facts.addresses(of: $0)) || hasOrigin($0) }
             count += found.count
             for port in ordered(wanted) where exact.count < limit {
                 let row = SearchRow(port, facts)
-                if isExact(row.name, row.addresses) { exact.append(row) } else { partial.append(row) }
+                if isExact(row) { exact.append(row) } else { partial.append(row) }
             }
         }
         return TableAnswer(items: Array((exact + partial).prefix(limit)), count: count)
@@ -82,7 +90,7 @@ struct ObjectSearch {
 
     private func fits(_ port: Port) -> Bool {
         // Two digits are in many MACs by chance.
-        fits(["\(port.path)"] + facts.addresses(of: port) + port.otherNames)
+        fits(["\(port.path)"] + facts.addresses(of: port) + port.otherNames) || hasOrigin(port)
             || text.contains(":") && fits(["\(port.mac)"])
     }
 
@@ -94,8 +102,28 @@ struct ObjectSearch {
         name == text || name.hasSuffix("/" + text) || addresses.contains(text)
     }
 
+    private func isExact(_ row: SearchRow) -> Bool {
+        isExact(row.name, row.addresses)
+            || row.origin.map { names([$0] + policies(of: row), of: String(row.name.prefix { $0 != "/" })) } == true
+    }
+
+    private func hasOrigin(_ port: Port) -> Bool {
+        port.ownership.origin.map { names([$0], of: port.path.device.tenant) } == true
+    }
+
+    private func names(_ candidates: [String], of tenant: String) -> Bool {
+        origins.contains { name in name.tenant ?? tenant == tenant && candidates.contains { name.covers($0) } }
+    }
+
+    /// A policy without rules has no chain of its own.
+    private func policies(of row: SearchRow) -> [String] {
+        row.kind == Chain.kind.name
+            ? DevicePath(row.name).flatMap { topology.chains[$0] }?.isolatingPolicies.map(\.origin) ?? [] : []
+    }
+
     private func row(_ key: ObjectKey) -> SearchRow {
-        var row = SearchRow(kind: key.kind.name, name: key.name)
+        var row = SearchRow(kind: key.kind.name, name: key.name, origin: topology[key]?.content.ownership.origin)
+        if let vip = topology[key]?.as(VIP.self) { row.addresses = vip.addresses.map(\.description) }
         if let bridge = topology[key]?.as(Bridge.self) { row.addresses = bridge.subnets.map(\.description) }
         if let translation = topology[key]?.as(Router.self)?.translation {
             let own = Set(translation.answered).union(translation.virtual.map(\.address))
@@ -107,7 +135,7 @@ struct ObjectSearch {
 
 extension Port {
     fileprivate var otherNames: [String] {
-        [interface, guest?.interface, guest?.name, uuid].compactMap(\.self) + Array(aliases)
+        [interface, guest?.interface, guest?.name, uuid, ownership.origin].compactMap(\.self) + Array(aliases)
             + userLabels.map { "\($0)=\($1)" }
     }
 }

@@ -11,6 +11,8 @@ extension TraceDenial {
         guard verdict.drop == .filtered || verdict.drop == .filterRejected,
             let denial = verdict.trace.compactMap(\.denial).first
         else { return nil }
+        // Its owner would revert the edit.
+        if denial.filter == .chain, topology.chains[denial.rule.listName.path]?.manager != nil { return nil }
         let tuple = denial.tuple
         self.init(
             list: "rules", objects: ["\(denial.rule.listName.path)"], rule: denial.rule.rule,
@@ -33,6 +35,7 @@ extension TraceDenial {
         let tenant = path.device.tenant
         // A group's first `out` rule would block all other egress of its members.
         let groups = topology.security(of: port).map { DevicePath(tenant: tenant, name: $0) }
+            .filter { topology.securityGroups[$0]?.manager == nil }
             .filter { isIngress || topology.securityGroups[$0]?.outward.isEmpty == false }
         guard groups.count > 1 else { return groups }
         var sizes: [String: Int] = [:]

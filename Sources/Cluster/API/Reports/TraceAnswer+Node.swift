@@ -18,6 +18,8 @@ extension TraceAnswer {
             .init(
                 "denial", Schema(of: TraceDenial.self), "Where a new rule would allow the packet, and its fields there."
             ),
+            .init("origins", Schema(of: [String].self), "The origin of each step's object, or an empty text."),
+            .init("summary", Schema(of: [[String]].self), "Topic and text of what Services and policies decided."),
         ]
         return .object(
             properties + [

@@ -5,10 +5,11 @@ import Reachability
 import Store
 import Synchronization
 import Topology
+import Wire
 
 extension Endpoint {
     static func reach(on node: any ReplicatedNode) -> Endpoint {
-        let form = "a port, a bridge, `group NAME`, an address, a network or `outside`. Default: all."
+        let form = "a port, a bridge, `group NAME`, an origin, an address, a network or `outside`. Default: all."
         return .typed(
             .get, "/v1/reach", id: "reach", "All connections that can be opened.",
             [
@@ -21,8 +22,13 @@ extension Endpoint {
             let hasLeft = Atomic(false)
             return try await withTaskCancellationHandler {
                 try await node.search(for: call.caller) {
-                    let ends = try ["from", "to"].map {
-                        try call.query[$0].map { try topology.party(named: $0, of: tenant) } ?? .anything
+                    var ends = try ["from", "to"].map {
+                        try call.query[$0].map { try topology.party(namedOrMadeFor: $0, of: tenant) } ?? .anything
+                    }
+                    if case .port(let path) = ends[1], call.query["to"] != "\(path)", let port = topology.ports[path],
+                        let address = try topology.address(ofNode: port, for: call.caller.tenant)
+                    {
+                        ends[1] = .network(Prefix(address))
                     }
                     let answer = ReachAnswer(
                         from: ends[0], to: ends[1], in: node.forAnalysis(topology), tenant: tenant,

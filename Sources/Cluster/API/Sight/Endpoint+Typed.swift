@@ -33,5 +33,7 @@ extension Call {
     }
 
     /// The port that the query names, among those that the caller may see.
-    func port(in topology: Topology) throws -> Port { try topology.port(named: try required("port"), of: try tenant) }
+    func port(in topology: Topology) throws -> Port {
+        try topology.port(namedOrMadeFor: try required("port"), of: try tenant)
+    }
 }

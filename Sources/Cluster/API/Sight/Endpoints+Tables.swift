@@ -109,6 +109,18 @@ struct TableEndpoints {
                     ))
                 rows[rows.count - 1].pool = item.pool.map { "\(router.path.tenant)/\($0)" }
             }
+            for vip in topology.vips.of(router.path) where vip.isPublished {
+                let isEverywhere = vip.addresses.count(where: \.isUnspecified) == Transit.families.count
+                let addresses: [String?] = vip.addresses.filter { !isEverywhere || !$0.isUnspecified }.map(
+                    \.description)
+                for address in (isEverywhere ? [nil] : []) + addresses {
+                    var row = PublishedAnswer(
+                        hosts: vip.hosts.sorted(), address: address, protocol: vip.transport.rawValue,
+                        ports: "\(vip.port)", targets: "\(vip.port)", owner: "\(router.path)")
+                    (row.pool, row.vip, row.origin) = ("\(vip.externalPoolPath)", "\(vip.path)", vip.ownership.origin)
+                    rows.append(row)
+                }
+            }
         }
         for port in topology.ports.values.filter({ !$0.published.isEmpty && isMeant($0.path.device) }).sorted(by: {
             $0.path < $1.path
@@ -124,12 +136,17 @@ struct TableEndpoints {
         let published = router.publications.compactMap { one in
             one.pool.map { (one.address?.description ?? "hosts", one.transport.number, [one.ports], $0) }
         }
-        return (virtual + published).map { address, ipProtocol, ports, name in
-            let path = DevicePath(tenant: router.path.tenant, name: name)
-            let members = zip(
-                node.agent.withCurrentMembers(node.replica.state.topology).pools[path]?.members ?? [],
-                node.members(of: "\(path)")
-            )
+        let topology = node.agent.withCurrentMembers(node.replica.state.topology)
+        var answers: [DevicePath: [MemberAnswer]] = [:]
+        func row(_ address: String, _ ipProtocol: UInt8, _ ports: [PortRange], _ pool: String, _ family: AddressFamily?)
+            -> VirtualAnswer
+        {
+            let path = DevicePath(tenant: router.path.tenant, name: pool)
+            let known = answers[path] ?? node.members(of: "\(path)")
+            answers[path] = known
+            let members = zip(topology.pools[path]?.members ?? [], known).filter {
+                family == nil || $0.0.address.family == family
+            }
             .compactMap { member, answer in
                 answer.views.first { $0.router == "\(router.path)" }.map {
                     VirtualAnswer.Member(
@@ -141,6 +158,17 @@ struct TableEndpoints {
                 router: "\(router.path)", address: address, protocol: IPProtocol.name(of: ipProtocol),
                 ports: ports.map(\.description), pool: "\(path)", members: members)
         }
+        var rows = (virtual + published).map { row($0, $1, $2, $3, nil) }
+        for vip in topology.vips.of(router.path) {
+            for address in vip.addresses {
+                var own = row(
+                    address.isUnspecified ? "hosts" : "\(address)", vip.transport.number,
+                    [PortRange(vip.port, vip.port)], vip.pool, address.family)
+                (own.vip, own.origin) = ("\(vip.path)", vip.ownership.origin)
+                rows.append(own)
+            }
+        }
+        return rows
     }
 }
 

@@ -64,7 +64,7 @@ struct TrafficEndpoints {
                 .tenant,
                 .query(
                     "filter", .string(),
-                    "Words that must all fit: parts of ports' names, networks, protocols, ports, hosts."),
+                    "Words that must all fit: parts of ports' names, origins, networks, protocols, ports, hosts."),
                 .query("dropped", .boolean, "Only dropped packets."),
                 .query("checks", .boolean, "Include health checks."),
                 .query(
@@ -90,6 +90,8 @@ struct TrafficEndpoints {
             if answer.items.isEmpty,
                 let word = SightingFilter(filter, in: node.replica.state.topology, of: tenant).unknownWord
             {
+                // A word that looks like an origin has an error of its own.
+                _ = try node.replica.state.topology.origin(named: word, of: tenant)
                 throw APIError(
                     .notFound,
                     [Problem(word, "names no port, address or protocol", remedy: "selvage topology lists the ports")])

@@ -25,6 +25,7 @@ extension ObserveAnswer {
             query["tenant"], query["view"],
             SightingFilter(query["filter"] ?? "", in: agent.topology, of: query["tenant"])
         )
+        let origins = SightingOrigins(agent.topology, for: query["viewer"])
         self.init(items: [], leftOut: 0)
         for (thread, log) in agent.trafficLogs().enumerated() {
             leftOut &+= log.leftOut(since: since, of: tenant.map(Tag.tenant))
@@ -33,7 +34,8 @@ extension ObserveAnswer {
                 guard view == "top" || !entry.pattern.isOngoing, query["dropped"] != "true" || entry.fate.drop != nil,
                     query["checks"] == "true" || !ends.contains(where: \.isMonitor),
                     ends.contains(where: { tenant ?? $0.device.tenant == $0.device.tenant }),
-                    case let what = Sighting.Packets(entry, on: agent.host, for: query["viewer"]), filter.accepts(what)
+                    case let what = origins.adding(to: .init(entry, on: agent.host, for: query["viewer"]), entry),
+                    filter.accepts(what)
                 else { continue }
                 let id =
                     view == "live"
@@ -51,6 +53,8 @@ extension ObserveAnswer {
         for (place, item) in items.enumerated() where view == "top" {
             items[place].what = .init(
                 from: item.what.from, to: item.what.to, verdict: item.what.verdict, isSummary: false)
+            items[place].what.fromOrigin = item.what.fromOrigin
+            items[place].what.toOrigin = item.what.toOrigin
         }
         if view != "live" {
             items = Array(

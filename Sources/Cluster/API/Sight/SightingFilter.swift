@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
+import Reachability
 import Topology
 import Wire
 
@@ -10,6 +11,7 @@ struct SightingFilter {
         var network: Prefix?
         /// The port that it names. Packets for its addresses fit too, wherever in its tenant they end.
         var port: Port?
+        var origins: [OriginName] = []
     }
     private let words: [Word]
     private let topology: Topology
@@ -21,9 +23,12 @@ struct SightingFilter {
         self.topology = topology
         self.tenant = tenant
         words = text.split(separator: " ").map(String.init).map { text in
-            Word(
+            var word = Word(
                 text: text, network: IPAddress(text).map { Prefix($0) } ?? (try? Prefix(parsing: text)),
-                port: try? topology.port(named: text, of: tenant))
+                port: try? topology.port(namedOrMadeFor: text, of: tenant))
+            let origins = topology.origins(named: text, of: tenant)
+            if !origins.isEmpty, (try? topology.party(named: text, of: tenant)) == nil { word.origins = origins }
+            return word
         }
     }
 
@@ -31,7 +36,7 @@ struct SightingFilter {
     var unknownWord: String? {
         let known = Set((0...UInt8.max).map(IPProtocol.name) + ["arp", "ipv4", "ipv6", "outside"])
         return words.first { word in
-            if word.network != nil || word.port != nil || known.contains(word.text)
+            if word.network != nil || word.port != nil || !word.origins.isEmpty || known.contains(word.text)
                 || UInt16(word.text.trimmingPrefix(":")) != nil
             {
                 return false
@@ -55,10 +60,21 @@ struct SightingFilter {
             {
                 return true
             }
+            if !word.origins.isEmpty { return word.origins.contains(where: what.involves) }
             return [what.host, what.protocol, what.port?.description, what.port.map { ":\($0)" }].contains(word.text)
                 || [what.from ?? "outside", what.to ?? ""].contains { Self.name($0, has: word.text) }
         }
     }
 
     private static func name(_ name: String, has part: String) -> Bool { "/\(name)/".contains("/\(part)/") }
+}
+
+extension Sighting.Packets {
+    fileprivate func involves(_ name: OriginName) -> Bool {
+        func has(_ origins: [String?], at port: String?) -> Bool {
+            port?.hasPrefix("\(name.tenant ?? "")/") == true
+                && (origins.contains(where: name.covers) || policies?.contains(name.origin) == true)
+        }
+        return has([fromOrigin, vipOrigin], at: from) || has([toOrigin], at: to)
+    }
 }

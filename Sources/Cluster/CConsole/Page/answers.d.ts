@@ -24,6 +24,8 @@ type Cluster = {
     nodes: { name: string; role: string; isLeader: boolean; version: string }[];
 };
 type Published = {
+    vip?: string;
+    origin?: string;
     owner: string;
     hosts: string[];
     address?: string;
@@ -34,6 +36,7 @@ type Published = {
     pool?: string;
 };
 type Workload = {
+    origin?: string;
     port: string;
     host?: string;
     interface?: string;
@@ -43,6 +46,8 @@ type Workload = {
     groups: string[];
 };
 type Virtual = {
+    vip?: string;
+    origin?: string;
     router: string;
     address: string;
     protocol: string;
@@ -52,7 +57,15 @@ type Virtual = {
 };
 type Series = { stepSeconds: number; passed: Amount[]; dropped: Amount[]; leftOut: number; silent: string[] };
 
-type SearchRow = { kind: string; name: string; addresses: string[]; groups: string[]; host?: string; state?: string };
+type SearchRow = {
+    kind: string;
+    name: string;
+    addresses: string[];
+    groups: string[];
+    host?: string;
+    state?: string;
+    origin?: string;
+};
 type Device = {
     name: string;
     kind: string;
@@ -69,7 +82,7 @@ type Device = {
     services?: Service[];
 };
 /** A published port or VIP. Its server is a workload if it has `targets`, and otherwise a pool. */
-type Service = { ports: string; at: string; server: string; targets?: string; pool?: Virtual };
+type Service = { ports: string; at: string; server: string; targets?: string; pool?: Virtual; origin?: string };
 /** The fields of the trace form. */
 type Probe = { from?: string; to?: string; service?: string; source?: string };
 type Denial = {
@@ -82,7 +95,14 @@ type Denial = {
     port?: number;
     icmpType?: number;
 };
-type Trace = { steps: string[][]; verdict: string; next: Trace[]; denial?: Denial };
+type Trace = {
+    steps: string[][];
+    verdict: string;
+    next: Trace[];
+    denial?: Denial;
+    origins?: string[];
+    summary?: string[][];
+};
 type Packets = {
     host?: string;
     from?: string;
@@ -95,6 +115,11 @@ type Packets = {
     reason?: string;
     rule?: string;
     isSummary: boolean;
+    fromOrigin?: string;
+    toOrigin?: string;
+    vipOrigin?: string;
+    policies?: string[];
+    ruleOwner?: string;
 };
 type Sighting = { what: Packets; first: number; last: number; amount: Amount };
 type PortStatus = {
@@ -109,7 +134,7 @@ type PortStatus = {
 type RuleCount = { list: string; rule: string; text: string; packets: number };
 type RouteRow = { to: string; from?: string; via: string[]; port?: string; origin: string };
 
-type End = { kind: string; names: string[]; count: number; addresses: string[] };
+type End = { kind: string; names: string[]; count: number; addresses: string[]; origins?: string[] };
 type Opening = {
     from: End;
     to: End;
@@ -168,9 +193,11 @@ type Stored = {
     interface?: string;
     peer?: string;
     owner?: string;
+    origin?: string;
     security?: string[];
     inbound?: string;
     outbound?: string;
+    egress?: string;
     subnets?: string[];
     outside?: string;
     mtu?: number;

@@ -13,6 +13,7 @@ struct FindCommand: ReportingCommand {
                 selvage find 10.0.1.11
                 selvage find tap100i0
                 selvage find app=web
+                selvage find service:default/web
             """)
     @Argument(help: "The text to look for.") var text: String
     @Option(help: "Only this tenant's objects.") var tenant: String?
@@ -30,7 +31,8 @@ struct FindCommand: ReportingCommand {
         } else if let count = answer["count"]?.text.flatMap({ Int($0) }), count > rows.count {
             note("\(count - rows.count) more match: give more text, or --tenant")
         }
-        let columns = ["kind", "name", "addresses", "mac", "host", "interface", "state", "groups"].map { Column($0) }
+        var columns = ["kind", "name", "addresses", "mac", "host", "interface", "state", "groups"].map { Column($0) }
+        if rows.contains(where: { $0["origin"] != nil }) { columns.insert(Column("origin"), at: 2) }
         try output.show(rows) {
             output.table(
                 columns.map(\.title), rows.map { row in columns.map { $0.cell(row) } }, none: "nothing matches \(text)")

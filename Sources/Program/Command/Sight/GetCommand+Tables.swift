@@ -42,11 +42,12 @@ extension GetCommand {
         case "published":
             try await show("published", ["HOSTS", "ADDRESS", "SERVICE", "TO", "SET BY"], none: "no published ports") {
                 (item: PublishedAnswer) in
+                let owner: String = item.origin ?? item.vip.map { "VIP \($0)" } ?? item.owner
                 let target = item.pool.map { "pool \($0)" } ?? "\(item.workload ?? "") port \(item.targets)"
                 return [
                     [
                         item.hosts.isEmpty ? "all" : item.hosts.joined(separator: ", "), item.address ?? "all",
-                        "\(item.protocol) \(item.ports)", target, item.owner,
+                        "\(item.protocol) \(item.ports)", target, owner,
                     ]
                 ]
             }

@@ -13,11 +13,13 @@ struct ObserveCommand: ReportingCommand {
 
                 selvage observe acme/db --dropped
                 selvage observe vm1 tcp 5432 -f
+                selvage observe namespace:shop service:shop/web
                 selvage observe --top
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "Tenants, devices, ports, addresses, networks, protocols, port numbers, hosts.") var filter:
-        [String] = []
+    @Argument(
+        help: "Tenants, devices, ports, Kubernetes resources, addresses, networks, protocols, port numbers, hosts.")
+    var filter: [String] = []
     @Option(help: "Only packets with an end in this tenant.", completion: .tenants) var tenant: String?
     @Flag(help: "Only dropped packets.") var dropped = false
     @Flag(name: .shortAndLong, help: "Show what comes from now on.") var follow = false
@@ -44,7 +46,7 @@ struct ObserveCommand: ReportingCommand {
             }
             let rows = answer.items.map {
                 [
-                    $0.what.from ?? "outside", $0.what.to == $0.what.from ? "its own port" : $0.what.to ?? "elsewhere",
+                    $0.what.sender, $0.what.to == $0.what.from ? "its own port" : $0.what.receiver ?? "elsewhere",
                     $0.what.verdict, "\($0.amount.packets)",
                     "\($0.amount.bytes)",
                 ]
@@ -92,12 +94,20 @@ struct ObserveCommand: ReportingCommand {
 
     private static func cells(_ item: Sighting) -> [String] {
         let what = item.what
+        let cause: String? = what.policies?.joined(separator: ", ") ?? what.rule ?? what.reason
         func words(_ parts: String?...) -> String { parts.compactMap(\.self).joined(separator: " ") }
         return [
-            String(rfc3339(Int64(item.last / 1000)).dropFirst(11)), words(what.from ?? "outside", what.source),
-            words(what.to == what.from && what.reason != nil ? nil : what.to, what.destination),
+            String(rfc3339(Int64(item.last / 1000)).dropFirst(11)), words(what.sender, what.source),
+            words(
+                what.to == what.from && what.reason != nil ? nil : what.receiver,
+                what.vipOrigin.map { "via \($0)" } ?? what.destination),
             what.isSummary ? "a flood, summed up" : words(what.protocol, what.port?.description),
-            "x \(item.amount.packets)", what.host ?? "", what.verdict, what.rule ?? what.reason ?? "",
+            "x \(item.amount.packets)", what.host ?? "", what.verdict, cause ?? "",
         ]
     }
+}
+
+extension Sighting.Packets {
+    fileprivate var sender: String { fromOrigin ?? from ?? "outside" }
+    fileprivate var receiver: String? { toOrigin ?? to }
 }

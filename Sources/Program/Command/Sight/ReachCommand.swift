@@ -7,20 +7,30 @@ struct ReachCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "reach", abstract: "List all connections that can be opened, with the rules that allow them.",
         discussion: """
-            An end is a port, a bridge, 'group NAME', an address, a network, or outside. Nothing is sent. \
+            An end is a port, a bridge, 'group NAME', a Kubernetes resource, an address, a network, or outside. Nothing is sent. \
             -o wide lists ports and address ranges in place of summaries.
 
                 selvage reach --to acme/db/sql1
                 selvage reach --from outside --tenant acme
+                selvage reach namespace:shop service:db/postgres
             """)
     @OptionGroup var output: OutputOptions
+    @Argument(help: "The clients and the servers, in place of --from and --to.", completion: .ports) var ends:
+        [String] = []
     @Option(help: "The clients. Default: all.", completion: .ports) var from: String?
     @Option(help: "The servers. Default: all.", completion: .ports) var to: String?
     @Option(help: "Only connections with an end in this tenant.", completion: .tenants) var tenant: String?
     @Flag(help: "Read the node's local state.") var stale = false
     @OptionGroup var client: ClientOptions
 
+    func validate() throws {
+        guard ends.isEmpty || ends.count == 2 && from == nil && to == nil else {
+            throw ValidationError("name both the clients and the servers, or use --from and --to")
+        }
+    }
+
     func perform() async throws {
+        let (from, to) = (ends.first ?? from, ends.last ?? to)
         let answer: ReachAnswer = try await client.value(
             "GET", "/v1/reach", query: given(["from": from, "to": to, "tenant": tenant, "stale": stale]))
         try output.show(answer) {

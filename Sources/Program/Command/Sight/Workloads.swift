@@ -22,7 +22,8 @@ extension OutputOptions {
             workloads.map { workload in
                 let cells: [String?] = [
                     workload.port, workload.host, workload.state, workload.addresses.joined(separator: ", "),
-                    workload.groups.joined(separator: ", "), workload.interface, workload.mac, workload.owner,
+                    workload.groups.joined(separator: ", "), workload.interface, workload.mac,
+                    workload.origin ?? workload.owner,
                 ]
                 return cells.map { $0 ?? "" }.map { $0.isEmpty ? "-" : $0 }
             }, none: "no workloads")

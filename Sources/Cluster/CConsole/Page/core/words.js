@@ -54,6 +54,11 @@ export function deviceOf(name) {
     return name.split("/", 2).join("/");
 }
 
+/** @param {string} [origin] such as `pod:default/web` */
+export function namespaceOf(origin = "") {
+    return /:([^/]+)\//.exec(origin)?.[1] ?? "";
+}
+
 /**
  * Quotes a word for a shell.
  * @param {string} word

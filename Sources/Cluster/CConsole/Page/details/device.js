@@ -16,7 +16,7 @@ const oninput = afterTyping((text) => filter.text = text);
 function portRow(port) {
     return [
         [
-            objectLink("port", port.name, lastPart(port.name)),
+            objectLink("port", port.name, port.origin ?? lastPart(port.name)),
             port.groups.length > 0 && small(`group ${port.groups.join(", ")}`),
         ],
         port.addresses.join(", "),

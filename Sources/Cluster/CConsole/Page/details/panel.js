@@ -3,7 +3,7 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { address, route, varied } from "../core/route.js";
-import { command, loaded, section, small } from "../parts/basics.js";
+import { command, hint, loaded, section, small } from "../parts/basics.js";
 import { changeList } from "../parts/changes.js";
 import { tabs } from "../parts/controls.js";
 import { incomplete, openings } from "../parts/openings.js";
@@ -67,6 +67,9 @@ export function details(kind, name) {
     return [
         h("div.spread", {}, h("h2.title", {}, small(kind.replace("-", " ")), name), close),
         tabs(all.map(([tab]) => [tab, varied({ tab }), tab === current])),
-        loaded(live(`${kind}s/${name}`, { stale: true }), (object) => show(object, kind)),
+        loaded(
+            live(`${kind}s/${name}`, { stale: true }),
+            (object) => [object.origin && hint(`Made for ${object.origin}`), show(object, kind)],
+        ),
     ];
 }

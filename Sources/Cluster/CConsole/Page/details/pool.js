@@ -45,7 +45,12 @@ function row(pool, { member, workload, selector, views }) {
         workload && small(workload),
         worst?.reason && small(`check: ${worst.reason}`),
     );
-    return h("li.spread", { key: nameOf(member) }, words, action(isInUse ? "Drain" : "Use again", toggle));
+    return h(
+        "li.spread",
+        { key: nameOf(member) },
+        words,
+        !pool.origin && action(isInUse ? "Drain" : "Use again", toggle),
+    );
 }
 
 /** @param {Stored} pool */

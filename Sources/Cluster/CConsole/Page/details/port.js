@@ -27,7 +27,7 @@ function buttons(port) {
         port.host && h("a.button", { href: varied({ ...closed, from: port.name, source: "" }) }, "Trace from"),
         h("a.button", { href: varied({ ...closed, to: port.name }) }, "Trace to"),
         captureButton(() => port.name),
-        action(port.enabled ? "Disable" : "Enable", toggle),
+        !port.origin && action(port.enabled ? "Disable" : "Enable", toggle),
     );
 }
 

@@ -76,12 +76,13 @@ function ruleList(kind, name) {
     const list = { "security-group": "group", "router": "nat" }[kind] ?? kind;
     const show = list === "group" ? groupRules : orderedRules;
     const last = live("history", { kind, name, limit: 1, stale: true }).value?.[0];
+    const reading = live(`${kind}s/${name}`, { stale: true });
     return [
         loaded(
-            live(`${kind}s/${name}`, { stale: true }),
+            reading,
             (holder) => withHits(`${list} ${name}`, (hits) => show(holder, hits)),
         ),
-        list === "group" && h("div.buttons", {}, ruleButton(name)),
+        list === "group" && !reading.value?.owner && h("div.buttons", {}, ruleButton(name)),
         last && hint(`Last changed by ${last.who}, ${time(last.time)}.`),
     ];
 }
@@ -102,7 +103,7 @@ export function groupsOf(port) {
  * @param {string} kind
  */
 export function rulesOf(object, kind) {
-    const { name, inbound, outbound, nat } = object;
+    const { name, inbound, outbound, egress, nat } = object;
     const security = (kind === "port" ? groupsOf(object) : object.security) ?? [];
     if (kind === "chain" || kind === "security-group") return ruleList(kind, name);
     const tenant = tenantOf(name);
@@ -110,6 +111,7 @@ export function rulesOf(object, kind) {
         ...security.map((group) => section(`Group ${group}`, ruleList("security-group", `${tenant}/${group}`))),
         inbound && section(`Inbound chain ${inbound}`, ruleList("chain", `${tenant}/${inbound}`)),
         outbound && section(`Outbound chain ${outbound}`, ruleList("chain", `${tenant}/${outbound}`)),
+        egress && section(`Egress chain ${egress}`, ruleList("chain", `${tenant}/${egress}`)),
         nat && section("NAT", ruleList(kind, name)),
     ];
     return sections.some(Boolean) ? sections : hint(`This ${kind} has no rules of its own.`);

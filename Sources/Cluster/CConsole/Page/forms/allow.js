@@ -138,6 +138,7 @@ function retrace(packets, observed) {
 /** @param {Packets} packets */
 export function allowObserved(packets) {
     const probe = probeOf(packets);
-    const canHelp = packets.verdict === "dropped" && packets.source && isOverridable(packets.rule ?? "");
+    const canHelp = packets.verdict === "dropped" && packets.source && !packets.ruleOwner &&
+        isOverridable(packets.rule ?? "");
     return probe && canHelp && mayWrite() && button("Allow this", () => openDialog(TITLE, retrace(packets, probe)));
 }

@@ -7,7 +7,7 @@ import { OUTSIDE } from "./layout.js";
 /**
  * `stop` is the port or device that drops the packet, `rule` the rule that decided so.
  * @typedef {import("../core/released.js").Verdict} Verdict
- * @typedef {{steps: string[][], verdict: Verdict, devices: string[], ports: string[], stop?: string, rule?: string, denial?: Denial}} Journey
+ * @typedef {{steps: string[][], verdict: Verdict, devices: string[], ports: string[], stop?: string, rule?: string, denial?: Denial, origins: string[], summary: string[][]}} Journey
  */
 
 /** The stages whose object is a device or port. Groups and chains may have the name of a device. */
@@ -29,6 +29,8 @@ export function journeyOf(trace) {
     return {
         steps,
         verdict,
+        origins: legs.flatMap((leg) => leg.origins ?? leg.steps.map(() => "")),
+        summary: legs.flatMap((leg) => leg.summary ?? []),
         denial: legs[legs.length - 1].denial,
         devices: places.map(deviceOf).filter((name, place, all) => name !== all[place - 1]),
         ports: steps.filter(([stage]) => ["in", "out", "drop"].includes(stage)).map(([, name]) => name),

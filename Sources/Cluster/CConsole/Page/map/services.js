@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Published ports and VIPs, as rows in the box of their router. Those of containers are in the box of their bridge.
 import { h } from "../core/dom.js";
+import { address } from "../core/route.js";
 import { deviceOf, lastPart, number, withoutTenant } from "../core/words.js";
 import { small } from "../parts/basics.js";
 import { objectAddress } from "../parts/links.js";
@@ -19,27 +20,35 @@ export function withServices(devices, published, virtuals) {
     const pools = new Map(virtuals.map((virtual) => [`${virtual.router} ${virtual.pool}`, virtual]));
     const listed = new Set();
     for (const row of published) {
-        const { owner, address = "hosts", protocol, ports, pool, workload, targets } = row;
-        listed.add(`${owner} ${address} ${protocol} ${ports}`);
+        const { owner, address = "hosts", protocol, ports, pool, workload, targets, vip, origin } = row;
+        listed.add(vip ?? `${owner} ${address} ${protocol} ${ports}`);
         services.get(deviceOf(owner))?.push({
             ports: `${protocol} ${ports}`,
             at: publishedAddress(row),
             server: pool ?? workload ?? "",
             targets: pool ? undefined : targets,
             pool: pools.get(`${owner} ${pool}`),
+            origin,
         });
     }
     for (const pool of virtuals) {
-        const { router, address, protocol, ports } = pool;
-        if (listed.has(`${router} ${address} ${protocol} ${ports}`)) continue;
-        services.get(router)?.push({ ports: `${protocol} ${ports.join(", ")}`, at: address, server: pool.pool, pool });
+        const { router, address, protocol, ports, vip, origin } = pool;
+        if (listed.has(vip ?? `${router} ${address} ${protocol} ${ports}`)) continue;
+        if (vip) listed.add(vip);
+        services.get(router)?.push({
+            ports: `${protocol} ${ports.join(", ")}`,
+            at: address,
+            server: pool.pool,
+            pool,
+            origin,
+        });
     }
     return devices.map((device) => ({ ...device, services: services.get(device.name) }));
 }
 
 /** @param {Service} service */
-function row({ ports, at, server, targets, pool }) {
-    const target = targets ? `${withoutTenant(server)}:${targets}` : `pool ${lastPart(server)}`;
+function row({ ports, at, server, targets, pool, origin }) {
+    const target = targets ? `${withoutTenant(server)}:${targets}` : origin ?? `pool ${lastPart(server)}`;
     return h(
         "a.service",
         { href: objectAddress(targets ? "port" : "pool", server), title: `${ports} at ${at} → ${target}` },
@@ -56,7 +65,11 @@ export function serviceRows({ kind, name, services = [] }) {
         shown.length < services.length &&
         h(
             "a.service",
-            { href: objectAddress(kind, name) },
+            {
+                href: services.some(({ origin }) => origin)
+                    ? address("services", { filter: `router=${name}` })
+                    : objectAddress(kind, name),
+            },
             small(`and ${number(services.length - shown.length)} more`),
         ),
     ];

@@ -19,22 +19,40 @@ export function currentTrace() {
     return from && to ? liveTrace(route().query) : undefined;
 }
 
+/**
+ * @param {import("./journey.js").Journey} journey
+ * @param {string} port
+ */
+function portLink({ steps, origins }, port) {
+    return objectLink("port", port, origins[steps.findIndex(([, name]) => name === port)] || port);
+}
+
 /** @param {import("./journey.js").Journey} journey */
-function arrival({ ports, steps }) {
+function decisions({ summary }) {
+    return summary.map(([topic, text]) => h("p", {}, topic === "service" ? text : `${topic} ${text}`));
+}
+
+/** @param {import("./journey.js").Journey} journey */
+function arrival(journey) {
+    const { ports, steps, origins, summary } = journey;
     const { from = "", to = "" } = route().query;
     const last = ports.at(-1) ?? "";
-    const translations = steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, `NAT: ${text}`));
+    const translations = summary.length
+        ? decisions(journey)
+        : steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, `NAT: ${text}`));
     if (last.endsWith("%outside")) return callout("good", h("strong", {}, "Leaves by its host"), translations);
     const leaves = steps.some(([stage, name]) => stage === "router" && name === deviceOf(last));
     const status = live("port-status", { port: last }, 3).value;
     const isAddress = /^[\d.]+$|:/.test(to);
+    const isIndirect = origins.some(Boolean) || steps.some(([stage]) => stage === "vip");
     const doubts = [
-        !isAddress && !`/${last}`.endsWith(`/${to}`) && `That isn't ${to}: for ${from}, its address leads elsewhere.`,
+        !isAddress && !isIndirect && !`/${last}`.endsWith(`/${to}`) &&
+        `That isn't ${to}: for ${from}, its address leads elsewhere.`,
         status && status.state !== "up" && `But that port may not work: ${status.problem ?? status.state}.`,
     ].filter(Boolean);
     return callout(
         doubts.length ? "warn" : "good",
-        h("strong", {}, leaves ? "Leaves by " : "Arrives at ", objectLink("port", last)),
+        h("strong", {}, leaves ? "Leaves by " : "Arrives at ", portLink(journey, last)),
         doubts.map((doubt) => h("p", {}, doubt)),
         translations,
         steps[0][0] !== "host" && small(
@@ -59,11 +77,13 @@ function outcome(journey) {
     if (verdict.kind === "answered") return callout("good", h("strong", {}, "The network answers it by itself"));
     if (!stop) return callout("warn", h("strong", {}, plainly(verdict)));
     const holder = rule && parseRuleName(rule).name;
+    const isGenerated = holder && journey.steps.some(([, name], place) => name === holder && journey.origins[place]);
     return callout(
         "bad",
-        h("strong", {}, "Dropped at ", objectLink("port", stop)),
-        h("p", {}, rule ? ruleLink(rule) : plainly(verdict)),
-        holder && mayWrite() &&
+        h("strong", {}, "Dropped at ", portLink(journey, stop)),
+        decisions(journey),
+        isGenerated ? small(ruleLink(rule)) : h("p", {}, rule ? ruleLink(rule) : plainly(verdict)),
+        holder && !isGenerated && mayWrite() &&
             h(
                 "div.buttons",
                 {},
@@ -76,7 +96,9 @@ function outcome(journey) {
 /** @param {Trace} trace */
 function story(trace) {
     const journey = journeyOf(trace);
-    const steps = journey.steps.map(([stage, object, text]) => h("li", {}, `${stage} ${object}`, small(text)));
+    const steps = journey.steps.map(([stage, object, text], place) =>
+        h("li", {}, `${stage} ${journey.origins[place] || object}`, small(text))
+    );
     return [
         outcome(journey),
         h("details", {}, h("summary", {}, `All ${steps.length} steps`), h("ol.steps", {}, steps)),

@@ -6,10 +6,13 @@ import { callout, commas, hint, small } from "./basics.js";
 import { objectLink, ruleLink } from "./links.js";
 
 const MOST_NAMES = 3;
+const MOST_ORIGINS = 100;
 const MOST_ROWS = 50;
 
 /** @param {End} end */
-function party({ kind, names, count, addresses }) {
+function party({ kind, names, count, addresses, origins }) {
+    // Both lists end at a hundred, but only that of ports has a count.
+    if (origins && origins.length < MOST_ORIGINS) [names, count] = [origins, origins.length];
     const shown = names.slice(0, MOST_NAMES).map((name) => objectLink(kind === "ports" ? "port" : kind, name));
     const moreAddresses = addresses.length > MOST_NAMES ? `, ${addresses.length - MOST_NAMES} more` : "";
     return [

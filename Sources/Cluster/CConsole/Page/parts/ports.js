@@ -3,6 +3,7 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { chosenTenant } from "../core/session.js";
+import { tenantOf } from "../core/words.js";
 import { afterTyping, field } from "./controls.js";
 
 /**
@@ -22,9 +23,9 @@ export function portField(label, attributes) {
     const found = typed === undefined
         ? []
         : live("search", { text: typed, tenant: chosenTenant(), limit: 50 }).value?.items ?? [];
-    const options = found.filter((row) => row.host).map((row) =>
-        h("option", { value: row.name }, row.addresses.join(", "))
-    );
+    const options = found.filter((row) => row.host || attributes.name === "to" && row.kind === "frontend").map((
+        { name, origin, addresses },
+    ) => h("option", { value: origin ? `${tenantOf(name)}/${origin}` : name }, addresses.join(", ")));
     return [
         field(label, { list, required: true, oninput: suggest, onfocus: suggest, onblur: stop, ...attributes }),
         h("datalist", { id: list }, options),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The packet that a trace simulates.
 import { live } from "../core/live.js";
+import { tenantOf } from "../core/words.js";
 
 export const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5}))\s*`;
 
@@ -10,7 +11,7 @@ export const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5})
  */
 export function packetText({ to = "", service = "", source }) {
     const [, protocol = "tcp", port] = new RegExp(SERVICE).exec(service) ?? [];
-    const target = port ? `${protocol.toLowerCase()} to ${to.includes(":") ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
+    const target = port ? `${protocol.toLowerCase()} to ${/:.*:/.test(to) ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
     return source ? `${target} from ${source}` : target;
 }
 
@@ -29,11 +30,13 @@ export function isOutside(port) {
  * @param {Packets} packets
  * @returns {Probe | undefined}
  */
-export function probeOf({ host, from, source, destination, protocol = "", port }) {
+export function probeOf({ host, from, source, destination, vipOrigin, protocol = "", port }) {
     const service = protocol.startsWith("icmp")
         ? "ping"
         : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
     // A connection to a published port is listed without a destination.
-    const to = isOutside(from) ? !destination && host : destination;
+    const to = isOutside(from)
+        ? !destination && (vipOrigin ? `${tenantOf(from ?? "")}/${vipOrigin}` : host)
+        : destination;
     return from && to && service ? { from, to, service, source } : undefined;
 }

@@ -14,9 +14,9 @@ export function publishedAddress({ address, hosts }) {
 
 /** @param {Published} published */
 function row(published) {
-    const { protocol, ports, pool, workload = "", targets } = published;
+    const { protocol, ports, pool, workload = "", targets, origin } = published;
     const server = pool
-        ? objectLink("pool", pool, `pool ${lastPart(pool)}`)
+        ? objectLink("pool", pool, origin ?? `pool ${lastPart(pool)}`)
         : objectLink("port", workload, `${withoutTenant(workload)}:${targets}`);
     return [`${protocol} ${ports}`, publishedAddress(published), server];
 }

@@ -6,7 +6,7 @@ import { objectLink } from "./links.js";
 const MOST_ROWS = 50;
 
 /** @param {Virtual} virtual */
-function serving({ members }) {
+export function serving({ members }) {
     return members.filter((member) => member.state === "up" && member.health !== "down").length;
 }
 
@@ -26,7 +26,7 @@ export function poolHealth(virtual) {
  */
 export function virtuals({ items, count }) {
     const rows = [...items].sort((a, b) => share(a) - share(b)).slice(0, MOST_ROWS).map((one) => [
-        objectLink("pool", one.pool),
+        objectLink("pool", one.pool, one.origin),
         `${one.address} ${one.protocol} ${one.ports.join(", ")}`,
         poolHealth(one),
     ]);

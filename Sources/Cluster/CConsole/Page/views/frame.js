@@ -15,6 +15,7 @@ import { groups } from "./groups.js";
 import { history } from "./history.js";
 import { overview } from "./overview.js";
 import { search, searchField } from "./search.js";
+import { services } from "./services.js";
 import { themeButton } from "./theme.js";
 import { traffic } from "./traffic.js";
 import { workloads } from "./workloads.js";
@@ -23,6 +24,7 @@ const VIEWS = [
     { name: "overview", title: "Overview", show: overview },
     { name: "map", title: "Map", show: map },
     { name: "workloads", title: "Workloads", show: workloads },
+    { name: "services", title: "Services", show: services },
     { name: "groups", title: "Groups", show: groups },
     { name: "traffic", title: "Traffic", show: traffic },
     { name: "history", title: "History", show: history },

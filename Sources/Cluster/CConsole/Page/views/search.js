@@ -49,12 +49,12 @@ function onkeydown(event) {
 
 /** @param {Table<SearchRow>} found */
 function results({ items, count }) {
-    const links = items.map(({ kind, name, addresses }) =>
+    const links = items.map(({ kind, name, addresses, origin }) =>
         h(
             "a",
             { href: objectAddress(kind, name), onclick: close },
-            name,
-            small([kind, ...addresses.slice(0, 2)].join(" · ")),
+            origin ?? name,
+            small([origin ? `${kind} ${name}` : kind, ...addresses.slice(0, 2)].join(" · ")),
         )
     );
     return [

@@ -25,12 +25,13 @@ let paused;
 
 /**
  * @param {string} [port]
+ * @param {string} [origin]
  * @param {string} [ip]
  */
-function end(port, ip) {
+function end(port, origin, ip) {
     // Flooded packets, and those of other tenants, have no port.
     if (!port) return ip ?? "others";
-    return [isOutside(port) ? port : objectLink("port", port), small(ip)];
+    return [isOutside(port) ? port : objectLink("port", port, origin), small(ip)];
 }
 
 /** @param {Packets} packets */
@@ -43,20 +44,26 @@ function traceLink(packets) {
 function row({ what, first, last, amount }) {
     return [
         [time(first), last - first >= 1000 && small(`until ${time(last)}`)],
-        end(what.from, what.source),
-        end(what.to, what.destination),
+        end(what.from, what.fromOrigin, what.source),
+        end(what.to, what.toOrigin, what.vipOrigin ? `via ${what.vipOrigin}` : what.destination),
         what.isSummary ? "many kinds" : [what.protocol, what.port].join(" "),
         number(amount.packets),
         [
             h("div.verdict", {}, state(what.verdict), traceLink(what), allowObserved(what)),
-            small(what.rule ? ruleLink(what.rule) : what.reason),
+            small(what.policies?.join(", ") ?? (what.rule ? ruleLink(what.rule) : what.reason)),
         ],
     ];
 }
 
 /** @param {Sighting} sighting */
 function talker({ what, amount }) {
-    return [end(what.from), end(what.to), scaled(amount.bytes, "B"), number(amount.packets), state(what.verdict)];
+    return [
+        end(what.from, what.fromOrigin),
+        end(what.to, what.toOrigin),
+        scaled(amount.bytes, "B"),
+        number(amount.packets),
+        state(what.verdict),
+    ];
 }
 
 /** @param {Answers["observe"]} answer */

@@ -3,7 +3,7 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { chosenTenant } from "../core/session.js";
-import { number, tenantOf } from "../core/words.js";
+import { namespaceOf, number, tenantOf } from "../core/words.js";
 import { networkButton } from "../forms/network.js";
 import { publishButton } from "../forms/publish.js";
 import { callout, command, commas, hint, loaded, state } from "../parts/basics.js";
@@ -18,7 +18,12 @@ function groupLinks({ port, groups }) {
 
 /** @type {import("../parts/listing.js").Column<Workload>[]} */
 const COLUMNS = [
-    { title: "Workload", values: ({ port }) => [port], show: ({ port }) => objectLink("port", port) },
+    {
+        title: "Workload",
+        values: ({ port, origin }) => [port, origin ?? ""],
+        show: ({ port, origin }) => objectLink("port", port, origin),
+    },
+    { title: "Namespace", values: ({ origin }) => [namespaceOf(origin)] },
     { title: "State", values: (workload) => [workload.state], show: (workload) => state(workload.state) },
     { title: "Host", values: ({ host }) => [host ?? ""] },
     { title: "Addresses", values: ({ addresses }) => addresses },
@@ -29,13 +34,14 @@ const COLUMNS = [
 
 /** @param {Table<Workload>} all */
 function workloadTable({ items, count }) {
+    const hasOrigins = items.some(({ origin }) => origin);
     return [
         count > items.length && callout(
             "warn",
             `The table has the first ${number(items.length)} of ${number(count)} workloads. `,
             "Choose a tenant, or use the search in the header, which covers all.",
         ),
-        listing("workload", items, COLUMNS),
+        listing("workload", items, COLUMNS.filter(({ title }) => hasOrigins || title !== "Namespace")),
     ];
 }
 
