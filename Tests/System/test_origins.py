@@ -49,7 +49,7 @@ ORIGINS = {
     "ports/k8s/pods/web": "pod:shop/web-0", "chains/k8s/front": "networkpolicy:shop/front",
     "chains/k8s/ingress": "namespace:shop", "chains/k8s/egress": "namespace:default",
     "ports/other/lan/vm": "pod:batch/job",
-    **{f"vips/k8s/{name}": "service:shop/web" for name in ("web80", "node", "lb")},
+    **{f"vip-objects/k8s/{name}": "service:shop/web" for name in ("web80", "node", "lb")},
 }
 ISOLATING = ["networkpolicy:shop/deny-all", "networkpolicy:shop/front"]
 

@@ -23,7 +23,7 @@ package struct Batch: Sendable {
 
 extension Translator {
     /// The problems that only an operator can solve, in order.
-    package var alarms: [String] { Set(problems.values.compactMap { $0[nil] }).sorted() }
+    package var alarms: [String] { Set(clusterProblems.values).sorted() }
 
     package var hasWork: Bool { !nextUnits.isEmpty }
 
@@ -81,7 +81,10 @@ extension Translator {
     }
 
     private mutating func report(_ found: [Origin?: String], of unit: Unit) {
-        let known = exchange(&problems[unit], with: found.isEmpty ? nil : found)
+        let known = problems[unit]
+        problems[unit] = found.isEmpty ? nil : found
+        clusterProblems[unit] = found[nil]
+        if found.isEmpty { refusals[unit] = nil }
         for case (let origin?, let text) in found where known?[origin] != text {
             let uid =
                 switch origin.kind {

@@ -93,7 +93,7 @@ extension Translator {
         guard let pod = inventory.pod(name), inventory.namespaces[name.namespace] != nil else { return }
         var port = topology.ports[path].flatMap { $0.uuid == pod.uuid ? $0 : nil }
         if port?.isEnabled == true { return }
-        if let reason = problems[.namespace(name.namespace)]?[nil] {
+        if let reason = clusterProblems[.namespace(name.namespace)] {
             throw Untranslatable("its namespace has no policy chains: \(reason)")
         }
         if port == nil {
@@ -157,7 +157,7 @@ extension Translator {
         }
         if let reason = refusals[.namespace(name)] {
             policy = NamespacePolicy(closing: name, of: tenant, in: inventory, because: reason)
-        } else if let reason = policy.selections.keys.compactMap({ problems[.group($0)]?[nil] }).min() {
+        } else if let reason = policy.selections.keys.compactMap({ clusterProblems[.group($0)] }).min() {
             throw Untranslatable(reason)
         }
         if refusals[.namespace(name)] == nil || owned[.namespace(name)] == nil { batch.countsAgainstQuotas = true }

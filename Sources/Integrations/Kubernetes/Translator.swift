@@ -63,9 +63,13 @@ package struct Translator: Sendable {
     /// Why the cluster refused a namespace or a Service. These get a smaller translation that fails closed.
     var refusals: [Unit: String] = [:]
     var problems: [Unit: [Origin?: String]] = [:]
+    /// Those of ``problems`` that no resource is to blame for.
+    var clusterProblems: [Unit: String] = [:]
+    private var retryQueue: [Unit] = []
     var feedback: [Feedback] = []
 
     static let maxBatchSize = 128
+    private static let unitsPerRetry = 32
 
     package init(tenant: String) { self.tenant = tenant }
 
@@ -101,19 +105,23 @@ package struct Translator: Sendable {
 
     package mutating func update(service name: ResourceName, _ service: ServiceSpec?) {
         inventory.services[name] = service
-        staleServices.insert(name)
+        retry(.service(name))
     }
 
     package mutating func update(slice name: ResourceName, _ slice: EndpointSlice?) {
         for service in inventory.set(name, slice) { note(.service(service)) }
     }
 
-    /// Tries again whatever had a problem, since a quota may have been raised or an address freed.
+    /// Tries again some of the units with a problem, in turns. Thousands may be over a quota.
     package mutating func retry() {
-        refusals = [:]
-        for unit in problems.keys {
-            if case .service(let name) = unit { staleServices.insert(name) } else { note(unit) }
-        }
+        if retryQueue.isEmpty { retryQueue = Array(problems.keys) }
+        for unit in retryQueue.suffix(Self.unitsPerRetry) { retry(unit) }
+        retryQueue.removeLast(min(retryQueue.count, Self.unitsPerRetry))
+    }
+
+    private mutating func retry(_ unit: Unit) {
+        refusals[unit] = nil
+        if case .service(let name) = unit { staleServices.insert(name) } else { note(unit) }
     }
 
     private mutating func note(pod name: ResourceName) {
@@ -132,15 +140,21 @@ package struct Translator: Sendable {
         let old = exchange(&topology, with: new)
         let oldRouter = old.outsideRouter(of: bridge)?.path
         let oldSettings = exchange(&settings, with: new.kubernetesCluster(of: tenant)?.settings ?? settings)
+        var hasFreedAddress = false
         for kind in [Port.kind, Chain.kind, PortGroup.kind, SecurityGroup.kind, Pool.kind, VIP.kind] {
             for key in old.changes(of: kind, to: new) where key.tenant == tenant {
                 if let before = old[key] { index(before, isPresent: false) }
                 if let after = new[key] {
                     index(after, isPresent: true)
                 } else if kind == VIP.kind {
-                    noteServicesWithProblems()
+                    hasFreedAddress = true
                 }
             }
+        }
+        if old.settings[tenant] != new.settings[tenant] || old.tenantDefaults != new.tenantDefaults {
+            for unit in problems.keys { retry(unit) }
+        } else if hasFreedAddress {
+            for case .service(let name) in problems.keys.prefix(Self.unitsPerRetry) { staleServices.insert(name) }
         }
         if oldSettings.loadBalancerAddresses != settings.loadBalancerAddresses {
             loadBalancers = LoadBalancerAddresses(settings.loadBalancerAddresses)
@@ -209,10 +223,6 @@ package struct Translator: Sendable {
             Self.unit(of: TopologyObject($0))
         }
         for unit in members + inventory.pods(in: selection).map(Unit.pod) { note(unit) }
-    }
-
-    private mutating func noteServicesWithProblems() {
-        for case .service(let name) in problems.keys { staleServices.insert(name) }
     }
 
     private mutating func compilePolicies() {

@@ -10,7 +10,8 @@ import Topology
 /// On the Raft leader, runs a ``Translator`` for each tenant with a Kubernetes cluster. It stores nothing but the objects: a
 /// new leader lists all resources again, and writes what differs.
 package struct KubernetesReconciler: Reconciler {
-    private struct Session: Sendable {
+    /// A class, so that no pass copies the translator's tables.
+    private final class Session: @unchecked Sendable {  // passes never overlap
         let kubeconfig: String?
         let isRetired: Bool
         var translator: Translator
@@ -20,6 +21,11 @@ package struct KubernetesReconciler: Reconciler {
         /// A watch that resumes first has to deliver what it missed.
         var catchingUpUntil: ContinuousClock.Instant?
         var wasWatchDown = false
+
+        init(_ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
+            (kubeconfig, isRetired) = (cluster.settings.kubeconfig, cluster.settings.isRetired)
+            (translator, nextRetry) = (Translator(tenant: cluster.path.tenant), now)
+        }
     }
 
     private let replica: Replica
@@ -44,21 +50,15 @@ package struct KubernetesReconciler: Reconciler {
 
     package mutating func reconcile(_ pass: inout Pass) async throws {
         let clusters = replica.withState { $0.topology.kubernetesClusters }
-        var former = exchange(&sessions, with: [:])
+        let former = exchange(&sessions, with: [:])
         var (alarms, refusal): ([Alarm], (any Error)?) = ([], nil)
         for cluster in clusters {
             let (tenant, settings) = (cluster.path.tenant, cluster.settings)
-            if former[tenant].map({ ($0.kubeconfig, $0.isRetired) != (settings.kubeconfig, settings.isRetired) })
-                == true
-            {
-                former[tenant] = nil
+            let kept = former[tenant].flatMap {
+                ($0.kubeconfig, $0.isRetired) == (settings.kubeconfig, settings.isRetired) ? $0 : nil
             }
-            var session =
-                former.removeValue(forKey: tenant)
-                ?? Session(
-                    kubeconfig: settings.kubeconfig, isRetired: settings.isRetired,
-                    translator: Translator(tenant: tenant), nextRetry: pass.now)
-            do { try await advance(&session, now: pass.now) } catch { refusal = error }
+            let session = kept ?? Session(cluster, now: pass.now)
+            do { try await advance(session, now: pass.now) } catch { refusal = error }
             alarms += self.alarms(of: session, now: pass.now)
             sessions[tenant] = session
         }
@@ -68,7 +68,7 @@ package struct KubernetesReconciler: Reconciler {
     }
 
     /// Writes one batch, so that tenants take turns.
-    private func advance(_ session: inout Session, now: ContinuousClock.Instant) async throws {
+    private func advance(_ session: Session, now: ContinuousClock.Instant) async throws {
         var failure = session.watch?.failure ?? session.watch?.outbox.failure
         if session.watch == nil, !session.isRetired {
             do {

@@ -95,7 +95,11 @@ struct ChartValues: Sendable, Equatable {
     private func objects(serviceNetworks: [String]) throws -> Topology {
         let balancer = values["loadBalancer"] ?? .null
         var router: Value = ["links": [["bridge": "pods"]], "outside": "hosts", "reach": values["reach"] ?? []]
-        if balancer["bgp"]?["peers"]?.items.isEmpty == false { router["hostBgp"] = balancer["bgp"] }
+        if var bgp = balancer["bgp"], let peers = bgp["peers"]?.items, !peers.isEmpty {
+            // BIRD ends with its pod, and BFD would make many routers drop the routes at each update.
+            bgp["peers"] = .array(peers.map((["bfd": false] as Value).merging))
+            router["hostBgp"] = bgp
+        }
         let tenant: Value = [
             "kubernetes": [
                 // Manifests must name a file.

@@ -31,7 +31,7 @@ export function hasDetails(kind, name) {
  */
 export function objectAddress(kind, name) {
     const { view, query } = route();
-    if (kind === "frontend") return address("services", { tenant: query.tenant && tenantOf(name), filter: name });
+    if (kind === "vip") return address("services", { tenant: query.tenant && tenantOf(name), filter: name });
     return address("map", {
         ...(view === "map" && query),
         tenant: query.tenant && tenantOf(name),

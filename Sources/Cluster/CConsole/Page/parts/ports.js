@@ -23,7 +23,7 @@ export function portField(label, attributes) {
     const found = typed === undefined
         ? []
         : live("search", { text: typed, tenant: chosenTenant(), limit: 50 }).value?.items ?? [];
-    const options = found.filter((row) => row.host || attributes.name === "to" && row.kind === "frontend").map((
+    const options = found.filter((row) => row.host || attributes.name === "to" && row.kind === "vip").map((
         { name, origin, addresses },
     ) => h("option", { value: origin ? `${tenantOf(name)}/${origin}` : name }, addresses.join(", ")));
     return [
