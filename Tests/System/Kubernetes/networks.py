@@ -178,6 +178,7 @@ class Tenant(WithSelvage):
                 "kubeconfig": "/etc/selvage/k8s.conf", "bridge": "pods", "hosts": NODES, "serviceNetworks": SERVICE_NETWORKS,
                 "hostPorts": ["30000-32767", 8080], "externalAddresses": ["203.0.113.0/28", "2001:db8:113::/124"],
                 "loadBalancerAddresses": BALANCER_RANGES},
+            "limits": {"pools": 8192},
             "bridges": {"pods": {"subnet": POD_NETWORKS}},
             "routers": {"gw": {"links": [{"bridge": "pods"}], "outside": "hosts", "reach": ["192.0.2.0/29", "2001:db8::/125"]}}}
 

@@ -20,7 +20,7 @@ import Wire
         var simulator = Simulator(fabric: fabric, state: EmptyFlowState())
         var found: [String: Bool] = [:]
         for from in pods {
-            for (to, port) in pods.flatMap({ [($0, UInt16(80)), ($0, 81)] }) where to.path != from.path {
+            for (to, port) in pods.flatMap({ [($0, UInt16(80)), ($0, UInt16(81))] }) where to.path != from.path {
                 let frame = Frame.tcp(
                     etherSource: from.mac, etherDestination: to.mac, source: from.addresses[0].address,
                     destination: to.addresses[0].address, sourcePort: 40_000, destinationPort: port, flags: 0x02)
