@@ -16,11 +16,12 @@ SUPPORT = {
                       "host_site.py proxmox.py servers.py timing.py",
     "System/Console": "console.py forms.py run stage.py",
     "System/Encryption": "rig.py scenes.py wire.py",
-    "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image lib.sh mishaps.sh neighbors.sh tracking.sh traffic.sh",
+    "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image kubernetes.sh lib.sh mishaps.sh "
+                     "neighbors.sh tracking.sh traffic.sh",
     "System/Integrations": "burst cloud.py guest keystone pod rack.py root token-proxy within",
     "System/Kernel": "lib.sh uml",
     "System/Kubernetes": "api.py boot configure generator.py isolate networks.py oracle.py probes.py programs scenes.py scenes_*.py "
-                         "testbed.py workloads.py",
+                         "mock_*.py testbed.py workloads.py",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "
                   "prying.py talkers.py together.py tracking.py verdicts.sh",
     "System/Mishaps": "eavesdropper.py kinds.py lab.py layout.py observers.py rules.py run.py schedule.py talker.py "

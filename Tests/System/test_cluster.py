@@ -37,6 +37,8 @@ def test_on_loopback(script):
     case("Cluster/small.py"),
     case("Cluster/tenants.py"),
     case("Cluster/upgrade.py", name="restart"),
+    case("Kubernetes/mocked.py", "watches", name="kubernetes-watches", marks=[mark.needs("openssl", "nft")]),
+    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3, marks=[mark.long, mark.needs("openssl", "nft")]),
     case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long]),
 )
 def test_in_namespaces(script):

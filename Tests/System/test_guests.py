@@ -12,7 +12,7 @@ from pytest import mark
     # These three parts share one boot.
     case("Guests/run.sh", name="traffic-doctor-neighbors"),
     case("Guests/firmware.sh"),
-    *(case("Guests/run.sh", part, name=part) for part in ("encryption", "mishaps", "tracking", "balancing", "adoption")),
+    *(case("Guests/run.sh", part, name=part) for part in ("encryption", "mishaps", "tracking", "balancing", "adoption", "kubernetes")),
 )
 def test_in_qemu(script):
     script.run()

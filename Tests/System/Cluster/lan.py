@@ -91,7 +91,7 @@ def answers(expected, *arguments, **options):
 
 
 class LAN(hosts.Hosts):
-    def build(self, count):
+    def build(self, count, far_serves=True):
         self.hosts = []
         for number in range(1, count + 1):
             self.place(f"n{number}")
@@ -109,7 +109,7 @@ class LAN(hosts.Hosts):
             ip address add {METADATA} dev lo; sysctl -q net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1""")
         sh(self.far, f"""ip link set eth0 up; ip address add {FAR[4]}/24 dev eth0; ip address add {FAR[6]}/64 dev eth0 nodad
             ip route add default via 198.51.100.1; ip route add default via 2001:db8:100::1""")
-        for kind in socket.SOCK_STREAM, socket.SOCK_DGRAM:
+        for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM) if far_serves else ():
             serve(self.far, "far", 80, kind)
         serve(self.router, "router", 80)
         self.found("n1")

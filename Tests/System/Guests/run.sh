@@ -6,6 +6,7 @@
 #   run.sh BINARY tracking                           Tests/System/Lab/tracking.sh in one guest, whose kernel has conntrack zones
 #   run.sh BINARY balancing [SCENE...]               the same for Tests/System/Cluster/balancing.py
 #   run.sh BINARY adoption [SCENE...]                the same for adoption.py, renames.py and attachments.py
+#   run.sh BINARY kubernetes [STEP...]               the same for the scene `forwarding` of Tests/System/Kubernetes/mocked.py
 #   run.sh BINARY bench PART TOOL [EARLIER-BINARY]   a part of Tests/Bench, with instructions as the clock
 set -u
 binary=$(realpath "$1") parts=${2:-traffic doctor neighbors}
@@ -19,12 +20,13 @@ make -C ../../.. BIN="$binary" BUILT=1 DESTDIR="$work/root" install >"$work/inst
 install -D -t "$work/root/opt/mishaps" ../Mishaps/*.py
 install -D -t "$work/root/opt/lab" ../Lab/{lib,eventually,verdicts,tracking}.sh ../Lab/tracking.py
 install -D -t "$work/root/opt/cluster" ../Cluster/*.py
+install -D -t "$work/root/opt/tests/kubernetes" ../Kubernetes/*.py
 install -D -t "$work/root/opt/bench" ../../Bench/*.py
 tar -cf "$work/cargo" -C "$work/root" . || exit
 if [ "$parts" = encryption ]; then
     REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"
     exit
-elif [ "$parts" = bench ] || [ "$parts" = balancing ]; then
+elif [ "$parts" = bench ] || [ "$parts" = balancing ] || [ "$parts" = kubernetes ]; then
     ICOUNT=1 ./boot "$image" "$work/cargo" 1 "./$parts.sh" "${@:3}"
     exit
 elif [ "$parts" = mishaps ] || [ "$parts" = tracking ] || [ "$parts" = adoption ]; then

@@ -237,8 +237,9 @@ def send_all(batch, seconds):
 
     started = active = resent = time.monotonic()
     while waiting or selector.get_map():
-        # Small bursts, which overflow no queue.
-        for _ in range(min(16, len(waiting))):
+        # Small bursts, and fewer while replies are outstanding, so that slow nodes overflow no queue.
+        is_behind = time.monotonic() < started + 0.1 and sum(key.data in awaited for key in selector.get_map().values()) > 32
+        for _ in range(0 if is_behind else min(16, len(waiting))):
             index = waiting.popleft()
             client = batch[index].client.client(family_of(batch[index].address), batch[index].protocol)
             client.setblocking(False)

@@ -1,0 +1,137 @@
+"""The controller with a failing API server, with quotas, and at its cluster's end."""
+from concurrent.futures import ThreadPoolExecutor
+
+from checks import check
+from cluster import wait_for
+from lan import sh
+from mock_api import CUT_PAGE, DOWN, EXPIRED_PAGE, FAILED_PAGE
+from mock_cluster import MockCluster
+from probes import BLOCKED, expect, probes
+from shop import restart
+from workloads import INTERNET, selecting
+
+KINDS = "ports", "vip-objects", "pools", "chains", "port-groups", "security-groups"
+ONLY_PORT_80 = [{"ports": [{"protocol": "TCP", "port": 80}, {"protocol": "UDP", "port": 80}]}]
+
+
+def revisions(k):
+    return {(kind, name): item["revision"] for kind in KINDS for name, item in k.objects(kind).items()}
+
+
+def has_pools(k, service):
+    return any(name.startswith(f"{service.name}.") for name in k.objects("pools"))
+
+
+def await_failures(k, *resources):
+    """The second attempt shows that the controller has handled the first."""
+    k.api.failures.clear()
+    wait_for(lambda: all(k.api.failures[resource] >= 2 for resource in resources), 30, f"failed requests for {resources}")
+
+
+def await_translation(k):
+    """Has a Service made and deleted. Then the controller has acted on all that it knew before."""
+    marker = k.service([])
+    wait_for(lambda: has_pools(k, marker), 30, "the translation of a Service")
+    k.api.delete("services", marker.name)
+    wait_for(lambda: not has_pools(k, marker), 30, "the deletion of a Service")
+
+
+def expired_watch(k):
+    a, b = k.pods("ab")
+    old = k.service([b])
+    wait_for(lambda: has_pools(k, old), 30, "the translation of a Service")
+    with k.api.changing():
+        k.api.delete("services", old.name)
+        new = k.service([b])
+        k.api.compact("services")
+    check("after 410 Gone, a missed deletion takes effect", wait_for(lambda: not has_pools(k, old), 30, "the deletion"))
+    expect("and so does a missed Service", probes([a], [new], 8000, [b]))
+
+
+def partial_lists(k, working):
+    before, faults = revisions(k), {"pods": FAILED_PAGE, "networkpolicies": CUT_PAGE, "endpointslices": EXPIRED_PAGE}
+    k.api.faults = faults
+    for resource in faults:
+        k.api.compact(resource)
+    await_failures(k, *faults)
+    await_translation(k)
+    check("lists that fail halfway change nothing", revisions(k) == before)
+    restart(k.lan, "n1")
+    await_failures(k, *faults)
+    expect("after the leader's restart, Services and policies work without complete lists", working)
+    k.api.faults = {}
+    await_translation(k)
+    check("no object was rewritten, then or after the complete lists", revisions(k) == before)
+
+
+def rotated_token(k):
+    with k.api.changing():
+        k.api.token = "second"
+    service = k.service([], type="LoadBalancer")
+    await_failures(k, "services")
+    assert not has_pools(k, service)
+    k.api.token_file.write_text("second\n")
+    check("watches and writes use a rotated tokenFile", wait_for(lambda: k.api.get("services", service.name).get("status"), 30, "a status"))
+
+
+def unknown_policies(k):
+    with k.api.changing():
+        k.api.faults = {"networkpolicies": DOWN}
+    await_failures(k, "networkpolicies")
+    k.create("networkpolicies", "late", spec=selecting(name="late") | {"ingress": ONLY_PORT_80})
+    with ThreadPoolExecutor(1) as pool:
+        start = pool.submit(k.pod, "late")
+        wait_for(lambda: "late" in k.lan.places, 30, "the pod's sandbox")
+        await_translation(k)
+        check("while the policy watch is down, Services go on and a new pod waits", "late.default" not in k.objects("ports") and not start.done())
+        k.api.faults = {}
+        late = start.result()
+    expect("it starts with the policy that was made meanwhile",
+           probes(k.pods("a"), [late], 81, BLOCKED) + probes(k.pods("a"), [late], 80, [late]), seconds=0)
+
+
+def quotas(k, service):
+    a, b = k.pods("ab")
+    red, bystander = k.pod("red", "red"), k.pod("bystander", "red")
+    k.apply(pools=len(k.objects("pools")), chains=len(k.objects("chains")))
+    surplus = k.service([b])
+    k.policy(red, ingress=ONLY_PORT_80)
+    for name, quota in (surplus.name, "pools"), ("red", "chains"):
+        check(f"an Event names the quota: {k.warning(name)}", quota in k.warning(name))
+    k.endpoints(service, [a])
+    expect("the policy's namespace fails closed, and other namespaces and Services go on",
+           probes([a], [red, bystander], 80, BLOCKED) + probes([a], [surplus], 8000, BLOCKED) + probes([b], [service], 8000, [a]))
+    k.apply(pools=100, chains=100)
+    wait_for(lambda: "red.red_ingress" in k.objects("chains"), 30, "the policy's chain")
+    expect("both recover when the quotas are raised", probes([a], [surplus], 8000, [b]) + probes([a], [red], 80, [red])
+           + probes([a], [red], 81, BLOCKED) + probes([a], [bystander], 81, [bystander]))
+
+
+def retirement(k, service):
+    def remains():
+        host = sh(k.lan.hosts[0], "ip route; ip -6 route; nft list ruleset")
+        return [[name for name, item in k.objects(kind).items() if item.get("owner")] for kind in KINDS] + [
+            text in host for text in ("10.96.0.0/16", "fd00:96::/112", str(service.node_port))]
+
+    assert all(remains()), remains()
+    with k.api.changing():
+        k.api.token = "revoked"
+    k.apply(retired=True)
+    check("`retired` removes objects, routes and NodePorts, without the API server", wait_for(lambda: not any(remains()), 30, "the removal"))
+    check("the operator's objects stay", "pods" in k.objects("bridges") and "gw" in k.objects("routers") and k.lan.calm("n1", "kubernetes"))
+
+
+def watches(lan):
+    with MockCluster(lan, 1) as k:
+        a, b = k.pod("a"), k.pod("b")
+        service = k.service([b], type="NodePort")
+        for pod in a, b:
+            k.policy(pod, ingress=ONLY_PORT_80)
+        working = probes([a], [service], 8000, [b]) + probes([INTERNET], k.nodes, service.node_port, [b]) + probes([a], [b], 81, BLOCKED)
+        expired_watch(k)
+        expect("a Service and a policy work", working)
+        partial_lists(k, working)
+        rotated_token(k)
+        unknown_policies(k)
+        quotas(k, service)
+        retirement(k, service)
