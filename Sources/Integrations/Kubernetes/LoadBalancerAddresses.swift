@@ -68,7 +68,7 @@ struct LoadBalancerAddresses: Sendable {
         for range in ranges where range.first.family == family {
             for step in 0..<range.count {
                 let address = range.first.advanced(by: step)
-                let isEdge = range.count > 1 && family == .ipv4 && [0, 255].contains(address.byte(at: 3))
+                let isEdge = range.count > 1 && family == .ipv4 && [0, 255].contains(address.byte(at: 24))
                 if !isEdge, !taken.contains(address), !nodes.contains(address) { return address }
             }
         }

@@ -209,7 +209,11 @@ extension Translator {
         let isOfNode = address.isUnspecified || inventory.nodes.values.contains { $0.addresses.contains(address) }
         // etcd and kubelet.
         if isOfNode, [2379, 2380, 10_250].contains(port) { return true }
-        if let apiServer, apiServer.port == Int(port), apiServer.address == address { return true }
+        if let apiServer, apiServer.port == Int(port) {
+            // A name may resolve to any address, but refusing all of them at the port of HTTPS would be too much.
+            let mayBeName = port != 443 && !settings.loadBalancerAddresses.contains { $0.contains(address) }
+            if apiServer.address.map({ $0 == address }) ?? mayBeName { return true }
+        }
         return inventory.slices(of: ResourceName("default", "kubernetes")).contains { slice in
             slice.ports.contains { $0.number == port }
                 && slice.endpoints.contains { address.isUnspecified || $0.address == address }

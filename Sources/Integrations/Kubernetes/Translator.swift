@@ -41,8 +41,8 @@ package struct Translator: Sendable {
     package let tenant: String
     /// False while a watch is down. New pods then wait, because their policies may be unknown.
     package var isCurrent = true
-    /// The address that the controller itself uses, if it is no name.
-    package var apiServer: (address: IPAddress, port: Int)?
+    /// Where the controller itself connects to; without an address if that is a name.
+    package var apiServer: (address: IPAddress?, port: Int)?
     /// The last topology that was observed.
     private(set) var topology = Topology()
     private(set) var settings = KubernetesCluster.Settings.blank

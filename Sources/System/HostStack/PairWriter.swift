@@ -15,6 +15,9 @@ extension RouteNetlink {
         try withExtendedLifetime(namespace) {
             try addVeth(name, mtu: mtu, peer: peer, peerNamespace: namespace.descriptor.number, peerMAC: mac)
         }
+        // The kernel datapath corrupts an offloaded SCTP checksum when it rewrites ports, and packet sockets can't segment SCTP.
+        // A kernel without ethtool's netlink interface keeps both.
+        try? namespace.inside { try LinkFeatures().set(["tx-checksum-sctp", "tx-sctp-segmentation"], false, of: peer) }
         setSysctl("net/ipv6/conf/\(name)/disable_ipv6", "1")
         // On an interface without addresses this drops all IPv4, also after its port was deleted.
         setSysctl("net/ipv4/conf/\(name)/rp_filter", "1")

@@ -85,7 +85,10 @@ import Topology
         ("ports/acme/web/spare", #"{"card": "eth0"}"#, false),
         ("ports/acme/web/vm2", #"{"container": "other"}"#, false),
         ("ports/acme/web/vm2", #"{"aliases": ["db"], "sshKeys": ["ssh-ed25519 AAAA"], "userData": "text"}"#, true),
-        ("routers/acme/way", #"{"hostBgp": {"as": 65001, "peers": [{"address": "192.0.2.254", "as": 65000}]}}"#, false),
+        (
+            "routers/acme/way", #"{"hostBgp": {"as": "65001", "peers": [{"address": "192.0.2.254", "as": "65000"}]}}"#,
+            false
+        ),
         ("vip-objects/acme/inner", #"{"port": 22}"#, true),
         ("vip-objects/acme/inner", #"{"publish": true}"#, false),
         ("vip-objects/acme/outer", #"{"port": 22}"#, false),

@@ -27,7 +27,7 @@ import Wire
                     - { id: front, outPortGroup: n1, action: drop }
                 pools: { \(each { "s\($0): { members: [{ address: 10.244.\($1), port: 8080 }] }" }),
                   local: { locality: require, members: [{ address: 10.244.1.4, port: 8080, host: h1 }] } }
-                \(VIP.kind.plural): { \(each { "s\($0): { router: gw, address: 10.96.\($1), port: 80, pool: s\($0) }" }),
+                \(VIP.kind.section): { \(each { "s\($0): { router: gw, address: 10.96.\($1), port: 80, pool: s\($0) }" }),
                   nodePort: { router: gw, address: 0.0.0.0, port: 30080, pool: s2, externalPool: local, publish: true, hosts: [h1] },
                   balancer: { router: gw, address: 203.0.113.1, port: 443, pool: s4, publish: true, clients: 198.51.100.0/24 } }
                 bridges:

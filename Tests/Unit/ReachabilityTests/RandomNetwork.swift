@@ -100,7 +100,7 @@ struct RandomNetwork {
             "securityGroups: { g: { in: \(some { $0.groupRule() }) }, h: { in: \(some { $0.groupRule() }), out: \(some { $0.groupRule() }) } },",
             "addressGroups: { some: [\(network()), \(network())] },",
             "chains: { c: \(some { $0.chainRule() }), d: \(some { $0.chainRule() }), e: \(some { $0.chainRule(udp: "destination") }) },",
-            "\(VIP.kind.plural): { " + vips.indices.map { sometimes(vip($0)) }.joined() + "},",
+            "\(VIP.kind.section): { " + vips.indices.map { sometimes(vip($0)) }.joined() + "},",
             "pools: { q: { members: [{ address: '\(machine())', port: 83 }, { address: '\(pick([machine(), machine(), address(78, 1)]))' }] },",
             "p: { members: [{ address: '\(machine())', port: 81 }, { address: '\(machine())' }] } }, bridges: {",
             bridge(1), bridge(2), bridge(3),

@@ -109,7 +109,7 @@ extension Tag {
     /// The frontends and servers of a router's VIP objects within a prefix. Whole addresses share 256 tags, as in
     /// ``member(_:of:)``, and so do the prefixes of each length, which is a multiple of 8.
     package static func endpoints(near address: IPAddress, bits: Int, router: Tag) -> Tag {
-        let lastByte = bits == 0 ? 0 : UInt64(address.byte(at: bits / 8 - 1))
+        let lastByte = bits == 0 ? 0 : UInt64(address.byte(at: bits - 8))
         return Tag(
             bits: mix(router.bits ^ lastByte ^ UInt64(bits + address.family.width * 2) << 8, 0x71b5_e700_9e37_79b9))
     }

@@ -41,10 +41,9 @@ package struct KubernetesClient: Sendable {
         load = { [config] in config }
     }
 
-    /// `nil` if the server is given by name.
-    func serverAddress() throws -> (address: IPAddress, port: Int)? {
+    func serverAddress() throws -> (address: IPAddress?, port: Int) {
         let config = try load()
-        return IPAddress(config.host).map { ($0, config.port) }
+        return (IPAddress(config.host), config.port)
     }
 
     /// - Parameter path: may end with a query.
