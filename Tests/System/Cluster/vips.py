@@ -224,6 +224,12 @@ def arp_replies(lan, address):
         return len(found)
 
 
+def cut_off(host):
+    """Separates a host from the other hosts, but not from the LAN."""
+    sh(host, """nft 'table ip cut { chain in { type filter hook prerouting priority -500; ip saddr 192.0.2.0/29 drop; }
+        chain out { type filter hook output priority 0; ip daddr 192.0.2.0/29 drop; }; }'""")
+
+
 def failover(lan):
     shop = Shop(lan, 3)
     addresses = [f"{network}{number}" for network in ("192.0.2.", "2001:db8:2::") for number in range(100, 108)]
@@ -271,12 +277,23 @@ def failover(lan):
     check("restarts move no address", shop.holders(addresses) == after and moves == [lan.log(name).count("VIPs on its LAN") for name in ("n1", "n2", "n3")])
     check("and break no connection", [say(client)[1] for client in clients] == after)
 
-    sh(lan.hosts[1], """nft 'table ip cut { chain in { type filter hook prerouting priority -500; ip saddr 192.0.2.0/29 drop; }
-        chain out { type filter hook output priority 0; ip daddr 192.0.2.0/29 drop; }; }'""")
+    cut_off(lan.hosts[1])
     check("a host that is cut off from the cluster yields", wait_for(lambda: "2" not in shop.holders(addresses), 40, "the move") and unique())
     shop.stop("n1")
     lan.kill("n3")
     check("the last host takes over without a leader", wait_for(lambda: set(shop.holders(addresses)) == {"2"}, 40, "the move"))
+
+
+def learner(lan):
+    shop = Shop(lan, 2)
+    wait_for(lambda: lan.ask("n1", "cluster", "demote", "n2") is not None, 30, "the demotion")
+    shop.near(members(2))
+    shop.vip("lb", ON_LAN, "near", publish=True, announce=True)
+    assert shop.sees_client("w2", ON_LAN)
+    shop.near(members(1, 2))
+    cut_off(lan.hosts[1])
+    check("a learner that is cut off yields, although it remembers its leader",
+          wait_for(lambda: shop.holders(ON_LAN) == ["1", "1"] and arp_replies(lan, ON_LAN[0]) == 1, 30, "n1 as the only holder"))
 
 
 def bgp(lan):
@@ -385,4 +402,4 @@ def many(lan):
     check("the changed VIP works", answers("w1", lan.far, "100.64.0.1", 2019))
 
 
-main(basics, on_request=(inside, published, objects, failover, bgp, health, many))
+main(basics, on_request=(inside, published, objects, failover, learner, bgp, health, many))

@@ -26,4 +26,11 @@ struct VIPLiveness {
         isolatedSince = isAlone ? isolatedSince ?? now : nil
         lacksTunnels = now - (isolatedSince ?? now) >= Self.restartGrace
     }
+
+    /// A learner holds no elections, so it remembers a leader that is gone.
+    func mayLackMajority(_ view: PeerView, leader: String?) -> Bool {
+        guard let leader, !lost.contains(leader) else { return true }
+        let voters = view.names(where: \.isVoter)
+        return 2 * voters.intersection(lost).count >= voters.count + (view.isVoter ? 1 : 0)
+    }
 }

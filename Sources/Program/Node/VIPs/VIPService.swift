@@ -153,7 +153,9 @@ final class VIPService: NodeService {
         progress.input.others = live.reduce(into: [:]) { $0[$1.name] = claims[$1.id] }
         progress.input.isIncomplete =
             progress.input.others.count < live.count && now - progress.started < VIPLiveness.restartGrace
-        progress.input.mayBeCutOff = progress.input.others.count < view.peers.count && !view.hasLeader
+        let leader = replica.agreement.leader.flatMap { replica.state.nodes[$0]?.name }
+        progress.input.mayBeCutOff =
+            progress.input.others.count < view.peers.count && progress.liveness.mayLackMajority(view, leader: leader)
         progress.input.answered = progress.announcer.answered
         // After a partition, the larger side keeps its addresses.
         let hasReturned = !lostBefore.isSubset(of: lost) && 2 * lostBefore.count <= view.peers.count + 1
