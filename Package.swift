@@ -279,7 +279,8 @@ let unitTests: [Target] = [
     tests(
         "KubernetesLifecycle",
         [
-            "Answers", "Consensus", "Endpoints", "Fields", "Kubernetes", "KubernetesController", "Machines", "Store",
+            "Answers", "Consensus", "Endpoints", "Fields", "Founding", "Kubernetes", "KubernetesController", "Machines",
+            "Store",
             "TLS", "Topology", "Wire", nioCore, nioPosix,
         ]),
     tests("Log", ["Wire"]),

@@ -3,7 +3,7 @@
 from harness.scripts import case, scripts
 from pytest import mark
 
-pytestmark = [mark.kubernetes, mark.alone, mark.needs("root", "containerd", "runc", "busybox", "nft", "iptables")]
+pytestmark = [mark.kubernetes, mark.alone, mark.needs("root", "containerd", "runc", "busybox", "nft", "iptables", "bird")]
 RUN = "Kubernetes/run.py"
 SHORT = ["connectivity", "egress", "dns", "api_service", "cluster_ip", "hairpin", "node_port", "no_endpoints", "first_packet", "random_policies"]
 GROUPS = ["pods", "services", "balancers", "policies", "controller"]

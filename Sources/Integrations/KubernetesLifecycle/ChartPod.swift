@@ -9,6 +9,8 @@ package struct ChartPod: Sendable {
     let client: KubernetesClient
     let nodeName: String
     let namespace: String
+    /// What the data directory was for when this process started.
+    let enrollment = Self.directory.enrollment
 
     package static let tenant = "kubernetes"
     package static let directory = NodeDirectory(NodeDirectory.standard)
@@ -42,6 +44,15 @@ package struct ChartPod: Sendable {
         let isNew = info.resourceVersion == nil
         try await client.send(
             isNew ? "POST" : "PUT", configMaps + (isNew ? "" : "/\(ClusterInfo.name)"), body: info.configMap)
+    }
+
+    /// The UID of the namespace `kube-system`, which lasts as long as its cluster. Listing it needs no further RBAC rule.
+    func kubernetesID() async throws -> String {
+        let list = try await client.send("GET", "/api/v1/namespaces?fieldSelector=metadata.name%3Dkube-system")
+        guard let uid = list["items"]?.items.first?["metadata"]?["uid"]?.text else {
+            throw KubernetesError("the namespace kube-system is missing")
+        }
+        return uid
     }
 
     func node(_ name: String) async throws -> KubernetesNode? {

@@ -9,6 +9,7 @@ import Wire
 /// The chart's cluster-wide values. They are in a ConfigMap, so old and new pods agree on them during a rolling update.
 struct ChartValues: Sendable, Equatable {
     static let name = "selvage-config"
+    private static let router = DevicePath(tenant: ChartPod.tenant, name: "gw")
     private let values: Value
 
     init(_ configMap: Value) {
@@ -30,7 +31,7 @@ struct ChartValues: Sendable, Equatable {
         let (tenant, current) = (ChartPod.tenant, edit.base)
         let wanted = try objects(serviceNetworks: serviceNetworks)
         guard var cluster = wanted.kubernetesCluster(of: tenant), let bridge = wanted.bridges[cluster.bridge],
-            let wantedRouter = wanted.routers[DevicePath(tenant: tenant, name: "gw")]
+            let wantedRouter = wanted.routers[Self.router]
         else { return [] }
         var problems: [Problem] = []
         cluster.settings.kubeconfig = nil
@@ -80,6 +81,12 @@ struct ChartValues: Sendable, Equatable {
             router.routes.filter { !obsolete.contains($0) } + routes(cluster).filter { !router.routes.contains($0) }
         edit.put(router)
         return problems
+    }
+
+    static func extendReach(in edit: inout TopologyEdit, to addresses: [IPAddress]) {
+        guard var router = edit.base.routers[Self.router] else { return }
+        router.reach = Array((router.reach + reach(for: addresses, besides: router.reach)).prefix(Outside.mostEntries))
+        edit.put(router)
     }
 
     private static func reach(for addresses: [IPAddress], besides given: [Reach]) -> [Reach] {

@@ -11,6 +11,7 @@ struct KubernetesNode: Sendable, Equatable {
     var name: String
     var uid: String
     var isControlPlane: Bool
+    var isCordoned: Bool
     var cluster: String?
     /// Internal addresses first.
     var addresses: [IPAddress]
@@ -20,6 +21,7 @@ struct KubernetesNode: Sendable, Equatable {
         let (metadata, status) = (node["metadata"] ?? .null, node["status"] ?? .null)
         (name, uid) = (metadata["name"]?.text ?? "", metadata["uid"]?.text ?? "")
         isControlPlane = metadata["labels"]?["node-role.kubernetes.io/control-plane"] != nil
+        isCordoned = node["spec"]?["unschedulable"] == true
         cluster = metadata["annotations"]?[Self.annotation]?.text
         func items(_ list: String, _ type: String) -> [Value] {
             (status[list]?.items ?? []).filter { $0["type"]?.text == type }

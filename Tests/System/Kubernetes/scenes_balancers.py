@@ -1,7 +1,8 @@
-"""LoadBalancer Services, announced on the LAN."""
+"""LoadBalancer Services, announced on the LAN or by BGP."""
 import http.client
 import ipaddress
 import json
+import subprocess
 
 from checks import check
 from networks import BALANCER_RANGES
@@ -123,3 +124,40 @@ def balancer_failover(k):
         until(lambda lost=lost: k.testbed.selvage.ask(lost, "get", "hosts"), f"the return of {lost}")
         expect(f"both addresses work after {lost} is back", probes([INTERNET], [front], 8000, pods), seconds=60)
     k.testbed.wait_ready()
+
+
+@scene("helm")
+def balancer_bgp(k):
+    b, d = k.pods("bd")
+    text = f"router id {LAN.addresses[4]}; protocol device {{}}\n"
+    values = ["loadBalancer.addresses={203.0.113.64/28,2001:db8:113::40/124}", "loadBalancer.bgp.as=4200000001"]
+    for index, family in enumerate(FAMILIES):
+        values += [f"loadBalancer.bgp.peers[{index}].{field}" for field in (f"address={LAN.addresses[family]}", "as=65000")]
+        text += f"protocol kernel {{ merge paths on; ipv{family} {{ export all; }}; }}\n"
+        for node in NODES:
+            text += f"""protocol bgp {{ local as 65000; neighbor {node_addresses(node)[family]} as 4200000001; passive;
+                ipv{family} {{ import all; export none; }}; }}\n"""
+    config = k.testbed.work / "bird.conf"
+    config.write_text(text)
+    k.callback(k.enter_context(subprocess.Popen(["bird", "-f", "-c", config, "-s", f"{config}.ctl"])).terminate)
+    k.testbed.helm_upgrade(*values)
+    k.callback(run, "helm", "rollback", "selvage", "-n", "kube-system")
+    until(lambda: k.testbed.selvage.get("n1", "/v1/routers/kubernetes/gw")[1].get("hostBgp"), "the arrival of the values", 60)
+    service, front = balancer(k, [b, d])
+
+    def wait_for_routes(*nodes):
+        def next_hops():
+            routes = [route for family, address in front.addresses.items()
+                      for route in json.loads(run("ip", "-json", f"-{family}", "route", "show", address))]
+            return {hop["gateway"] for route in routes for hop in route.get("nexthops", [route])}
+        until(lambda: next_hops() == {address for node in nodes for address in node_addresses(node).values()}, f"routes to {nodes}", 60)
+
+    wait_for_routes(*NODES)
+    check("all nodes announce the addresses by BGP")
+    k.label(d, {service.name: None})
+    k.api.patch("services", service.name, {"spec": {"externalTrafficPolicy": "Local"}})
+    wait_for_routes("n2")
+    expect("with policy Local, the routes lead to the endpoint's node", probes([INTERNET], [front], 8000, [b], keeps_address=True))
+    k.api.delete("services", service.name)
+    wait_for_routes()
+    check("the routes end with the Service")

@@ -1,6 +1,8 @@
 """The life cycle of the Helm chart: membership, updates, recovery and cleanup."""
 import contextlib
 import filecmp
+import socket
+import subprocess
 import time
 
 import timing
@@ -34,6 +36,10 @@ def cluster_info(k):
 
 def network_unavailable(k, node):
     return next((c["status"] for c in k.api.get("nodes", node)["status"]["conditions"] if c["type"] == "NetworkUnavailable"), None)
+
+
+def passes_probe(k, node):
+    return "ready" in in_pod(k, node, "ls", "/run").split()
 
 
 def refusal(action):
@@ -103,9 +109,14 @@ def undisturbed(k, what, pods, seconds):
 
 @scene("helm")
 def admission(k):
-    for voters in ["n2"], NODES:
+    for voters in ["n2"], ["n1", "n2"]:
         settle(k, voters)
     check("the voters follow the control-plane label")
+    run("kubectl", "cordon", "n2")
+    until(lambda: k.testbed.selvage.roles("n1")["n2"] == "learner", "the demotion of n2", 60)
+    check("one of two voters stops voting when it is cordoned")
+    run("kubectl", "uncordon", "n2")
+    settle(k)
     before = cluster_info(k)
     k.api.delete("configmaps", "selvage-cluster", "kube-system")
     until(lambda: cluster_info(k)["cluster"] == before["cluster"], "the return of the ConfigMap")
@@ -169,6 +180,14 @@ def changed_values(k):
     until(lambda: k.testbed.selvage.get("n1", "/v1/zones/default")[1]["encryption"] == "on", "encryption")
     expect_network(k, "encryption takes effect, and another pod network only raises an alarm")
     helm("rollback", "selvage")
+    k.testbed.helm_upgrade("loadBalancer.addresses={typo}")
+    k.api.create("nodes", {"metadata": {"name": "n4"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.4"}]}})
+    try:
+        until(lambda: "192.0.2.4" in str(k.testbed.selvage.get("n1", "/v1/routers/kubernetes/gw")[1]["reach"]), "the new Node's address in reach", 30)
+        check("reach follows the Nodes while a value is refused")
+    finally:
+        k.api.delete("nodes", "n4")
+        helm("rollback", "selvage")
     k.testbed.helm_upgrade("encrypt=false")
     settle(k)
 
@@ -183,6 +202,26 @@ def power_loss(k):
     expect_network(k, "the cluster returns after all hosts have lost power")
     settle(k)
     assert members(k) == before
+
+
+@scene("helm")
+def unfit_host(k):
+    settle(k)
+    k.testbed.power_off("n3")
+    k.testbed.boot("n3")
+    k.testbed.stop("n3", "kubelet")
+    with subprocess.Popen(["on", "n3", "nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, bufsize=0) as owner:
+        owner.stdin.write(b"add table inet selvage_host { flags owner; }\n")
+        until(lambda: "owner" in k.testbed.on("n3", "nft", "list", "ruleset"), "a table that Selvage can't replace", 30)
+        with socket.create_server(str(k.testbed.file("n3", "/run/selvage.sock")), family=socket.AF_UNIX):
+            k.testbed.start_kubelet("n3")
+            until(lambda: "already runs a Selvage node" in str(k.testbed.selvage_pods()), "the pod's refusal")
+        check("a pod refuses a host with a packaged node")
+        until(lambda: "not permitted" in str(k.testbed.selvage.status("n3")["alarms"]), "an alarm about the rules")
+        k.pod("n3")
+        check("a pod isn't ready while its host's rules fail", not passes_probe(k, "n3"))
+    until(lambda: passes_probe(k, "n3"), "the pod's readiness")
+    settle(k)
 
 
 @scene("helm")
@@ -231,6 +270,7 @@ def lost_majority(k):
     settle(k, ["n3"])
     k.testbed.power_off("n3")
     until(lambda: network_unavailable(k, "n2") == "True", "NetworkUnavailable")
+    check("pods stay ready without a leader", passes_probe(k, "n2"))
     expect("it works without a leader", probes([a], [service], 8000, [b]))
     in_pod(k, "n1", *recover)
     until(lambda: network_unavailable(k, "n2") == "False", "the join of the other survivor")
@@ -238,6 +278,28 @@ def lost_majority(k):
     k.testbed.boot("n3")
     settle(k)
     expect_network(k, "the lost voter returns, and joins the new cluster", [a, b, *k.pods("d")])
+
+
+@scene("helm")
+def stale_data(k):
+    """The hosts' data is from other Kubernetes clusters and Nodes, as after `kubeadm reset`."""
+    settle(k)
+    before = cluster_info(k)["cluster"]
+    helm("uninstall", "selvage")
+    until(lambda: not k.testbed.selvage_pods(), "the end of the pods")
+    for pod in k.api.list("pods"):
+        k.api.delete("pods", pod["metadata"]["name"], pod["metadata"]["namespace"], gracePeriodSeconds=0)
+    k.api.delete("configmaps", "selvage-cluster", "kube-system")
+    run("kubectl", "annotate", "nodes", "--all", "selvage/cluster-")
+    uid = k.api.get("namespaces", "kube-system")["metadata"]["uid"]
+    for node, recorded in zip(NODES, [uid, uid, "n3"], strict=True):
+        file = k.testbed.file(node, "/var/lib/selvage/enrollment")
+        file.write_text(file.read_text().replace(recorded, "other"))
+    k.testbed.helm_install()
+    settle(k)
+    assert cluster_info(k)["cluster"] != before
+    assert all(before in k.testbed.file(node, "/var/lib/selvage/former/node.json").read_text() for node in NODES)
+    expect_network(k, "hosts set stale data aside, and form a new cluster")
 
 
 @scene("helm")

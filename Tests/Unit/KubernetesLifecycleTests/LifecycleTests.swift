@@ -17,7 +17,8 @@ struct LifecycleTests {
         "status": ["addresses": [["type": "InternalIP", "address": "192.0.2.1"]]],
     ])
 
-    /// Each word is a member: c for control plane, w for worker, d for a deleted Node, x for none. Voters are capitals; - is down.
+    /// Each word is a member: c for control plane, w for worker, d for a deleted Node, x for none. Voters are capitals; - is down,
+    /// and ! is cordoned.
     @Test(
         arguments: [
             ("C w c", .promote("2")), ("C w c-", nil), ("C C C- w-", nil), ("C C C C C- c", nil),
@@ -25,13 +26,16 @@ struct LifecycleTests {
             ("W W W w", nil), ("W C", .demote("0")), ("W c-", nil), ("W W C-", nil), ("C d", nil),
             ("C d-", .remove("1")),
             ("C x-", nil), ("D D", nil),
+            ("C! C", .demote("0")), ("c! C", nil), ("c! C!", nil), ("C! c", .promote("1")), ("C! C-", nil), ("C!", nil),
+            ("C! C C", nil),
         ] as [(String, MembershipPlan.Step?)])
     func membersFollowNodes(words: String, step: MembershipPlan.Step?) {
         let members = words.split(separator: " ").enumerated().map { index, word in
             MembershipPlan.Member(
                 name: "\(index)",
                 node: ["c": .controlPlane, "w": .worker, "d": .deleted][word.prefix(1).lowercased(), default: .none],
-                isVoter: word.contains(where: \.isUppercase), silenceSeconds: word.hasSuffix("-") ? 3600 : 0)
+                isCordoned: word.contains("!"), isVoter: word.contains(where: \.isUppercase),
+                silenceSeconds: word.hasSuffix("-") ? 3600 : 0)
         }
         #expect(MembershipPlan.nextStep(for: members) == step)
     }

@@ -108,6 +108,12 @@ package struct LifecycleController: Reconciler {
                         remedy: $0.remedy)
                 }
             }
+            // A transaction of its own, so that a refused value doesn't keep pods from reaching new Nodes.
+            await attempt("add the Nodes to reach", remedy: "add the nodes' networks to the chart's value reach") {
+                try await write { draft in
+                    draft.edit { ChartValues.extendReach(in: &$0, to: nodes.flatMap(\.addresses)) }
+                }
+            }
             let remedy = "start the hosts that are down, or delete their Nodes"
             let deleted = Set(info.hosts).subtracting(nodes.map(\.host))
             await attempt("change the members", remedy: remedy) {
@@ -136,6 +142,10 @@ package struct LifecycleController: Reconciler {
 
     private func publish(_ stored: ClusterInfo?, _ nodes: [KubernetesNode]) async throws -> ClusterInfo {
         guard let cluster = replica.state.cluster?.id else { throw StoreRefusal.busy }
+        if stored == nil, try await pod.hasMoved() {
+            throw NodeError(
+                "this node's data belongs to another Kubernetes cluster or Node", "wait until its pod has joined again")
+        }
         var info = stored ?? ClusterInfo(cluster: cluster)
         guard info.cluster == cluster || replacedClusters.contains(info.cluster) else {
             throw NodeError(
@@ -174,6 +184,7 @@ package struct LifecycleController: Reconciler {
         let status = try await replica.status()
         let silences = Dictionary(status.peers.map { ($0.id, $0.silenceSeconds ?? 0) }, uniquingKeysWith: min)
         let isControlPlane = Dictionary(nodes.map { ($0.host, $0.isControlPlane) }) { first, _ in first }
+        let cordoned = Set(nodes.filter(\.isCordoned).map(\.host))
         let records = replica.state.nodes.values
         // A member that has never started isn't up, however recently it was added.
         let members = records.filter { $0.epoch > 0 || $0.role == .voter || deleted.contains($0.name) }.map { record in
@@ -181,7 +192,7 @@ package struct LifecycleController: Reconciler {
                 name: record.name,
                 node: isControlPlane[record.name].map { $0 ? .controlPlane : .worker }
                     ?? (deleted.contains(record.name) ? .deleted : .none),
-                isVoter: record.role == .voter,
+                isCordoned: cordoned.contains(record.name), isVoter: record.role == .voter,
                 silenceSeconds: record.id == replica.id ? 0 : min(silences[record.id] ?? 0, leaderSeconds))
         }
         try Task.checkCancellation()

@@ -11,6 +11,7 @@ enum MembershipPlan {
 
         var name: String
         var node: Node
+        var isCordoned: Bool
         var isVoter: Bool
         var silenceSeconds: Double
     }
@@ -35,8 +36,10 @@ enum MembershipPlan {
         let hasControlPlane = members.contains { $0.node == .controlPlane }
         let eligible = members.filter { $0.node == (hasControlPlane ? .controlPlane : .worker) }
         // Voters stay while they are down: each new one learns the CA's key.
-        let wanted = (eligible.filter(\.isVoter) + eligible.filter { !$0.isVoter && $0.silenceSeconds < downSeconds })
+        var wanted = (eligible.filter(\.isVoter) + eligible.filter { !$0.isVoter && $0.silenceSeconds < downSeconds })
             .prefix(hasControlPlane ? mostVoters : votersWithoutControlPlane)
+        // A drained host is about to stop, and one of two voters is no majority.
+        if wanted.count == 2, let cordoned = wanted.lastIndex(where: \.isCordoned) { wanted.remove(at: cordoned) }
         if let learner = wanted.first(where: { !$0.isVoter }) { return .promote(learner.name) }
         guard wanted.count(where: { $0.silenceSeconds < downSeconds }) > wanted.count / 2 else { return nil }
         return members.first { $0.isVoter && !wanted.map(\.name).contains($0.name) }.map { .demote($0.name) }

@@ -42,8 +42,16 @@ extension ChartPod {
         Log.kubernetes.info("removed Selvage from this host")
     }
 
-    /// Whether a member was removed, or its cluster was replaced by a recovery.
+    /// Whether the data directory is from another Node or Kubernetes cluster. `kubeadm reset` leaves it behind.
+    func hasMoved() async throws -> Bool {
+        guard let enrollment else { return false }
+        if enrollment.node != nodeName { return true }
+        return try await kubernetesID() != enrollment.kubernetesID
+    }
+
+    /// Whether a member has moved or was removed, or its cluster was replaced by a recovery.
     func isDropped(_ member: NodeID, from cluster: String, replacedClusters: [String]) async throws -> Bool {
+        if try await hasMoved() { return true }
         guard let info = try await clusterInfo() else { return false }
         if info.cluster == cluster { return info.removed.contains(member.description) }
         guard !replacedClusters.contains(info.cluster), let fingerprint = bytes(hexadecimal: info.authority) else {
@@ -81,13 +89,15 @@ extension ChartPod {
         let host = address.family == .ipv6 ? "[\(address)]" : "\(address)"
         let member = Founding.Node(
             name: own.host, peerAddress: "\(host):7420", apiAddress: "\(host):7421", tunnelAddress: "\(address)")
+        try directory.beginEnrollment(.init(kubernetesID: await kubernetesID(), node: nodeName))
         guard let info = try await clusterInfo() else { return try await bootstrap(member, on: own) }
         if directory.podPhase == .candidate, try !directory.isInUse || directory.identity().cluster != info.cluster {
-            try directory.erasePodFiles()
+            try directory.eraseNodeFiles()
         }
         try directory.setPodPhase(.member)
         // This candidate has won, but missed the response.
         if directory.isInUse { return }
+        directory.discardJoinKey(ifAmong: info.removed)
         let token = Founding.Token(
             addresses: info.addresses.shuffled(), id: PodAdmission.tokenID,
             secret: try Files.read(Self.joinTokenFile) ?? [],

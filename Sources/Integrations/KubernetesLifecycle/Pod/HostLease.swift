@@ -16,7 +16,8 @@ final class HostLease {
 
     /// Processes that only keep their three standard descriptors open, and would end with their pod. The key of a message is
     /// the index here, shifted by 16 bits, plus the helper's port argument.
-    private static let helpers = [["sel-guard", "hold-guard"], ["sel-keeper", "keep-tunnels"]]
+    private static let helpers = [["sel-guard", "hold-guard"], keeper]
+    private static let keeper = ["sel-keeper", "keep-tunnels"]
     private static let lockKey: Int32 = -1
 
     private let lock: Descriptor
@@ -75,10 +76,15 @@ final class HostLease {
                 for number in STDIN_FILENO...STDERR_FILENO {
                     let copy = try SystemError.check(
                         cpod_copy_descriptor(pidfd, number), "copy a descriptor of \(command[0])")
-                    cl_send_descriptor(
-                        connection, Int32(index << 16) + Int32(command.last.flatMap { UInt16($0) } ?? 0), copy)
-                    close(copy)
+                    defer { close(copy) }
+                    let key = Int32(index << 16) + Int32(command.last.flatMap { UInt16($0) } ?? 0)
+                    try SystemError.check(
+                        Int32(cl_send_descriptor(connection, key, copy)), "send a descriptor of \(command[0])")
                 }
+                // The successor can't end a process of this pod to free the ESP port. The guard stays, in case the successor fails.
+                guard command.starts(with: Self.keeper) else { return }
+                kill(process.pid, SIGKILL)
+                waitReadable(pidfd, timeoutMilliseconds: 2000)
             }
         }
         cl_send_descriptor(connection, Self.lockKey, lock.number)

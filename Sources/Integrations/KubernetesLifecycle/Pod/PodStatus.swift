@@ -27,9 +27,9 @@ package final class PodStatus: Sendable {
     private let lastContact = Mutex(ContinuousClock.now)
     private let hasStarted = Atomic(false)
     /// `nil` while the node starts.
-    private let isReady = Mutex<Bool?>(nil)
+    private let isAvailable = Mutex<Bool?>(nil)
 
-    /// - Parameter catchUp: waits a short time for the datapath to have the replica's topology.
+    /// - Parameter catchUp: waits a short time for the datapath and the host's rules to have the replica's topology.
     package init(
         pod: ChartPod, replica: Replica, runtime: ControllerRuntime, cluster: String,
         catchUp: @escaping @Sendable () async -> Bool
@@ -61,14 +61,15 @@ package final class PodStatus: Sendable {
             guard replica.state.topology.kubernetesCluster(of: ChartPod.tenant) != nil, await catchUp() else { return }
             try await fileThread.run { try CNIFiles.install() }
             hasStarted.store(true, ordering: .relaxed)
+            // The pod stays ready without a leader: a rolling update would replace all unready pods at once.
+            ChartPod.setReady(true)
         }
-        guard isReady.withLock({ exchange(&$0, with: !isCutOff) }) != !isCutOff else { return }
-        ChartPod.setReady(!isCutOff)
+        guard isAvailable.withLock({ exchange(&$0, with: !isCutOff) }) != !isCutOff else { return }
         runtime.fire(Self.changed)
     }
 
     private func updateNode(_ pass: inout Pass) async throws {
-        let isReady = isReady.withLock { $0 }
+        let isReady = isAvailable.withLock { $0 }
         if isReady != true { pass.period = .seconds(4) }
         do {
             if try await pod.isDropped(replica.id, from: cluster, replacedClusters: replacedClusters) {

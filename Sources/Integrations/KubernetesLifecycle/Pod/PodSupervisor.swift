@@ -42,6 +42,7 @@ package struct PodSupervisor {
         ChartPod.setReady(false)
         _ = try ChartPod(apiServer: apiServer)
         try ChartPod.directory.refuseForeignFiles()
+        try Self.refusePackagedNode()
         // For commands in `kubectl exec`.
         symlink(ChartPod.socket, "/run/selvage.sock")
         var lease = try HostLease.takeIfFree()
@@ -76,6 +77,17 @@ package struct PodSupervisor {
         var status: Int32 = 1
         cl_wait(try start(["cluster", "recover"] + arguments), 0, &status)
         return status
+    }
+
+    /// Two nodes would remove each other's interfaces and rules, and so would a cleanup.
+    private static func refusePackagedNode() throws {
+        // An operator may have linked this path to the pods' socket.
+        guard let socket = try? realPath("/host/run/selvage.sock"), !socket.hasSuffix(ChartPod.socket),
+            (try? UnixSocket.connect(to: socket)) != nil
+        else { return }
+        throw NodeError(
+            "this host already runs a Selvage node, at /run/selvage.sock",
+            "remove that node, or serve Kubernetes as a tenant of its cluster")
     }
 
     private func serve(_ lease: HostLease, _ nodeArguments: [String], _ isEnrolled: inout Bool) throws -> Event {

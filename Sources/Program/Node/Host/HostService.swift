@@ -41,6 +41,7 @@ final class HostService: NodeService {
     private let isStopping = Atomic(false)
     /// The revision of the topology that the last round had.
     private let handled = Atomic<UInt64>(0)
+    private let succeeded = Atomic(false)
     private static let awaited = Trigger("host network")
 
     init(
@@ -100,6 +101,9 @@ final class HostService: NodeService {
     // MARK: - Requests
 
     var lastRound: (plan: HostPlan, outcome: HostReconciler.Outcome)? { latest.withLock { $0 } }
+
+    /// Whether the last round has put the host's rules in force.
+    var hasSucceeded: Bool { succeeded.load(ordering: .relaxed) }
 
     /// Runs a round now. Throws if it fails for a port.
     func update(for port: Port?) async throws {
@@ -211,6 +215,8 @@ final class HostService: NodeService {
             progress.desired = (topology.revision, format, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
+            var isApplied = false
+            defer { succeeded.store(isApplied, ordering: .relaxed) }
             let last = latest.withLock { $0?.plan }
             if desired.isEmpty, last?.desired == desired, reconciler.isIdle() {
                 return progress.damage.show([], on: replica.alarms)
@@ -224,6 +230,7 @@ final class HostService: NodeService {
             agent.hostAddresses.withLock { $0 = others.addresses.merging([agent.host: plan.exposure.addresses]) { $1 } }
             let outcome = try reconciler.apply(plan.network, to: environment.state)
             latest.withLock { $0 = (plan, outcome) }
+            isApplied = outcome.failure == nil
             progress.damage.show(outcome.reports, on: replica.alarms)
             let alarms = plan.alarms(after: outcome, plan.probes.isEmpty ? [] : conflicts.withLock { $0 })
             for kind in HostPlan.alarmKinds { replica.alarms.set(kind, alarms.filter { $0.kind == kind }) }

@@ -19,7 +19,7 @@ struct ChartPodService: NodeService {
         guard let pod = node.admission?.pod else { return }
         let status = try PodStatus(pod: pod, replica: node.replica, runtime: runtime, cluster: node.identity.cluster) {
             guard await node.applier.wait(for: node.replica.state.topology.revision, seconds: 2) else { return false }
-            return await node.host.catchUp(seconds: 2)
+            return await node.host.catchUp(seconds: 2) && node.host.hasSucceeded
         }
         controllers =
             status.controllers + [
