@@ -79,13 +79,13 @@ def test_commands_take_and_show_origins(lab):
     wait_until(lambda: lab.at("k8s/pods/web", "ping", "-c1", "-W1", "10.244.0.12"), "the server has sent a frame")
     wait_until(lambda: ask("trace default/client shop/web")["verdict"] == "forward", "the server's MAC is known")
     chosen = ["service", "service:shop/web tcp 80: endpoint pod:shop/web-0 at 10.244.0.13 port 8080"]
-    for target in "service:shop/web tcp 80", "shop/web", "tcp to k8s/svc:shop/web:80":
+    for target in "service:shop/web tcp 80", "shop/web", "shop/web 80", "shop/web tcp", "tcp to k8s/svc:shop/web:80":
         assert ask(f"trace pod/default/client {target}")["summary"] == [
             chosen, ["ingress", "allowed by networkpolicy:shop/front, rule ingress-0.0"]]
     denial = ["ingress", f"denied: isolated by {', '.join(ISOLATING)}, and no rule allows it"]
     denied = ask("trace k8s/pod:batch/job svc:shop/web")
     assert denied["summary"] == [chosen, denial] and "denial" not in denied
-    assert ask("trace default/client shop/web-0 udp 53")["summary"] == [
+    assert ask("trace pod:client shop/web-0 udp 53")["summary"] == [
         ["egress", "denied: isolated by networkpolicy:default/no-udp, and no rule allows it"]]
     wait_until(lambda: denial in ask("trace outside svc:shop/web tcp 30080").get("summary", []), "the NodePort")
     assert ask("trace outside svc:shop/web tcp 80")["summary"] == [chosen, denial]

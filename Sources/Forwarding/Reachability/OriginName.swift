@@ -23,8 +23,10 @@ package struct OriginName: Hashable, Sendable, CustomStringConvertible {
         func origins(_ text: Substring) -> [String] {
             guard let place = text.firstIndex(where: { $0 == ":" || $0 == "/" }) else { return [] }
             let (first, rest) = (text[..<place], text[place...].dropFirst())
-            if text[place] == ":" { return ["\(kinds[first] ?? String(first)):\(rest)"] }
-            return (kinds[first].map { ["\($0):\(rest)"] } ?? []) + implied.map { "\($0):\(text)" }
+            let isInDefault = !rest.contains("/") && kinds[first].map(namespacedKinds.contains) == true
+            let name = isInDefault ? "default/\(rest)" : rest
+            if text[place] == ":" { return ["\(kinds[first] ?? String(first)):\(name)"] }
+            return (kinds[first].map { ["\($0):\(name)"] } ?? []) + implied.map { "\($0):\(text)" }
         }
         let tenant = text.prefix { $0 != "/" }
         return origins(text[...]).map { OriginName(origin: $0) }

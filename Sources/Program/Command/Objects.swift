@@ -11,7 +11,7 @@ enum Objects {
         }
         guard let kind = ObjectKind.all.first(where: { $0.name == word || $0.plural == word }) else {
             throw Complaint(
-                "\(word): no such kind; there are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and nodes",
+                "\(word): no such kind; there are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and nodes; selvage get also lists workloads, vips and published",
                 ExitStatus.usage)
         }
         return kind

@@ -1,7 +1,7 @@
 """The controller under failures, bad objects and other writers."""
 import json
 
-from checks import check
+from checks import check, refused
 from cluster import wait_for
 from probes import BLOCKED, expect, probes
 from scenes import SELVAGE, scene
@@ -132,6 +132,9 @@ def drift(k):
         status, reply = selvage.request("n1", method, f"/v1/{kind}/{names[kind]}?wait=true", body)[:2]
         assert status in (200, 204), reply
         app.expect_working(f"the controller repairs {method} {names[kind]}")
+    for command in ["delete", "port"], ["unbind"]:
+        refused(f"`selvage {' '.join(command)}` spares a running pod", "delete the pod with kubectl", 1,
+                lambda command=command: selvage.ask("n1", *command, names["ports"]))
 
 
 @scene(*SELVAGE)

@@ -25,6 +25,10 @@ struct TraceNames {
             }
             words += ["\(vip.transport)", "\(vip.port)"]
         }
+        if words.count == 2, case let all = try vips(named: words[0], sender), !all.isEmpty {
+            let vip = all.first { ["\($0.transport)", "\($0.port)"].contains(words[1]) }
+            words = [words[0], "\(vip?.transport ?? .tcp)", vip.map { "\($0.port)" } ?? words[1]]
+        }
         let source = words.drop { $0 != "from" }.dropFirst().first.flatMap { IPAddress($0) }
         if words.count >= 3, ["tcp", "udp"].contains(words[1]) {
             let target = try endpoint(words[0], words[1], port: words[2], sender, source)

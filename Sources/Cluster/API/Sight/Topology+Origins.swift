@@ -23,7 +23,7 @@ extension Topology {
                     Problem(
                         text, "no such resource in this network",
                         remedy:
-                            "write KIND:NAMESPACE/NAME, as selvage find shows it; host-network pods and headless Services aren't known"
+                            "write pod:, svc: or netpol:NAMESPACE/NAME, or ns: or node:NAME; host-network pods and headless Services aren't known"
                     )
                 ])
         }

@@ -18,6 +18,7 @@ extension Draft {
         guard let tenant = call.caller.tenant else {
             for key in keys { try refuseHiddenSecret(key) }
             for key in keys where key.kind == KubernetesCluster.kind { try refuseAbandonedPods(key) }
+            for key in keys where key.kind == Port.kind { try refuseUnbindingPod(key) }
             try refuseUselessTunnels()
             return try refuseContestedAddresses(for: nil)
         }
@@ -60,6 +61,16 @@ extension Draft {
         throw .invalid(
             "tenant \(bridge.tenant)", "still has the objects of its Kubernetes cluster on bridge \(bridge.name)",
             "keep the kubernetes key and its bridge, or first apply it with retired: true")
+    }
+
+    /// The controller restores all of a pod's port but its binding, which only a new sandbox brings.
+    private mutating func refuseUnbindingPod(_ key: ObjectKey) throws(APIError) {
+        guard let port = topology[key]?.as(Port.self), port.owner == KubernetesCluster.owner, port.isEnabled,
+            let host = port.host,
+            new(key)?.as(Port.self)?.attachment != port.attachment, new(.host(host)) != nil
+        else { return }
+        throw .invalid(
+            key.label, "belongs to a running pod, which would lose its network", "delete the pod with kubectl")
     }
 
     /// Whether a port may take what operators gave it to a new name. It must not leave their limits or mirrors behind.
