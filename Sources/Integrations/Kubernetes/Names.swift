@@ -14,6 +14,15 @@ package struct ResourceName: Sendable, Hashable, Comparable, CustomStringConvert
         self.init(resource["metadata"]?["namespace"]?.text ?? "", resource["metadata"]?["name"]?.text ?? "")
     }
 
+    /// Whether Kubernetes could have given a namespaced resource this name. Others wouldn't survive the trip through ``Origin``.
+    var isValid: Bool {
+        func isLabel(_ text: String) -> Bool {
+            !text.isEmpty && text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+        }
+        return isLabel(namespace) && namespace.utf8.count <= 63 && isLabel(name.filter { $0 != "." })
+            && name.utf8.count <= 253
+    }
+
     package var description: String { namespace.isEmpty ? name : "\(namespace)/\(name)" }
 
     package static func < (a: Self, b: Self) -> Bool { (a.namespace, a.name) < (b.namespace, b.name) }

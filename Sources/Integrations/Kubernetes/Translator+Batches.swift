@@ -17,6 +17,8 @@ package struct Batch: Sendable {
     package internal(set) var countsAgainstQuotas = false
     /// Its units, with the parts of each that have no effect. `nil` stands for the cluster as a whole.
     var units: [Translator.Unit: [Origin?: String]] = [:]
+    /// A group with many members takes several transactions to delete.
+    var unfinished: Set<Translator.Unit> = []
     /// Made once for all new pods, because it reads the whole bridge.
     var freeAddresses: AddressPool?
 }
@@ -65,8 +67,7 @@ extension Translator {
                 refusals[unit] = reason
                 continue
             }
-            // A group with many members takes several transactions.
-            if case .unusedGroup = unit, refusal == nil, batch.edit.touchedCount > 0 { continue }
+            if refusal == nil, batch.unfinished.contains(unit) { continue }
             pending[unit.stage].remove(unit)
             report(refusal.map { [origin(of: unit): $0] } ?? found, of: unit)
         }

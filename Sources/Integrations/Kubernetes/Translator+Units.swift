@@ -27,7 +27,10 @@ extension Translator {
         case .unusedGroup(let name) where groups[name] == nil:
             for var port in batch.edit.topology.ports.ports(of: bridge)
             where port.groups.contains(name) && port.owner == KubernetesCluster.owner {
-                if batch.edit.touchedCount >= Self.portsPerBatch { return [:] }
+                if batch.edit.touchedCount >= Self.portsPerBatch {
+                    batch.unfinished.insert(unit)
+                    return [:]
+                }
                 port.groups.remove(name)
                 batch.edit.put(port)
             }

@@ -80,6 +80,7 @@ package struct Translator: Sendable {
     // MARK: - Resources
 
     package mutating func update(pod name: ResourceName, _ pod: Pod?) {
+        guard name.isValid else { return }
         let wasEmpty = inventory.pods[name.namespace] == nil
         if inventory.set(name, pod) { noteNamedPorts() }
         if wasEmpty || inventory.pods[name.namespace] == nil { staleNamespaces.insert(name.namespace) }
@@ -87,6 +88,7 @@ package struct Translator: Sendable {
     }
 
     package mutating func update(namespace name: String, _ namespace: Namespace?) {
+        guard ResourceName(name, name).isValid else { return }
         inventory.namespaces[name] = namespace
         staleNamespaces.insert(name)
         for pod in inventory.pods[name, default: [:]].keys { note(pod: ResourceName(name, pod)) }
@@ -94,6 +96,7 @@ package struct Translator: Sendable {
     }
 
     package mutating func update(policy name: ResourceName, _ policy: NetworkPolicy?) {
+        guard name.isValid else { return }
         inventory.set(name, policy)
         staleNamespaces.insert(name.namespace)
     }
@@ -104,6 +107,7 @@ package struct Translator: Sendable {
     }
 
     package mutating func update(service name: ResourceName, _ service: ServiceSpec?) {
+        guard name.isValid else { return }
         inventory.services[name] = service
         retry(.service(name))
     }

@@ -164,5 +164,7 @@ def history(k):
     finally:
         k.testbed.start_kubelet("n3")
         k.testbed.wait_ready()
-    check("pod churn doesn't show among operators' changes", entries() == manual)
+    now = entries()
+    assert now == manual, f"operators' changes differ: {[entry for entry in now + manual if (entry in now) != (entry in manual)]}"
+    check("pod churn doesn't show among operators' changes")
     check("it pushes no other automatic change out of the history", automatic[0] in entries("port", port))

@@ -1,5 +1,5 @@
 """Kubernetes as one tenant of an existing cluster, beside VMs."""
-from checks import check
+from checks import check, refused
 from probes import BLOCKED, expect, probes
 from scenes import scene
 from scenes_controller import Application
@@ -83,6 +83,8 @@ def manifests(k):
     k.testbed.apply()
     app.expect_working("`selvage apply` keeps the controller's objects", seconds=0)
     app.expect_untouched(before)
+    without = {key: value for key, value in k.testbed.manifest().items() if key != "kubernetes"}
+    refused("a manifest can't abandon the cluster", "retired: true", 1, lambda: k.testbed.apply(without))
     exported = k.testbed.selvage.ask("n1", "export")
     check("`selvage export` has the operator's objects only",
           "kubeconfig" in exported and app.service.name not in exported and "b.default" not in exported)

@@ -137,6 +137,25 @@ import Wire
         #expect(closedPods(cluster) == [] && cluster.translator.alarms == [])
     }
 
+    @Test func `a deleted policy is done with, although a Service keeps changing`() throws {
+        var cluster = try threePods()
+        try cluster.set(.policy, "a/p", "spec: { podSelector: { matchLabels: { app: x } } }")
+        try cluster.settle()
+        try cluster.set(.policy, "a/p", nil)
+        for port in 1...20 {
+            try cluster.set(.service, "a/s", "spec: { clusterIP: 10.96.0.1, ports: [{ port: \(port) }] }")
+            try cluster.settle(transactions: 1)
+        }
+        #expect(!cluster.translator.isAmidStages)
+    }
+
+    @Test func `names that Kubernetes can't have are ignored`() throws {
+        var cluster = try threePods()
+        try cluster.set(.pod, "without-namespace", "spec: { nodeName: n1 }")
+        try cluster.set(.policy, "a b/p", "spec: {}")
+        #expect(try cluster.settle().steps.count == 0)
+    }
+
     @Test func `a new pod waits for its namespace, and while a watch is down`() throws {
         var cluster = try TranslatedCluster()
         try cluster.set(.pod, "c/x", "spec: { nodeName: n1 }")

@@ -58,9 +58,11 @@ extension Draft {
             ? after.securityGroups.values(of: bridge.tenant).contains { $0.ownership.owner == KubernetesCluster.owner }
             : after.ports(of: bridge).contains { $0.owner == KubernetesCluster.owner }
         guard isInUse else { return }
-        throw .invalid(
-            "tenant \(bridge.tenant)", "still has the objects of its Kubernetes cluster on bridge \(bridge.name)",
-            "keep the kubernetes key and its bridge, or first apply it with retired: true")
+        throw APIError(
+            MachineError(
+                .inUse,
+                "tenant \(bridge.tenant)", "still has the objects of its Kubernetes cluster on bridge \(bridge.name)",
+                "keep the kubernetes key and its bridge, or first apply it with retired: true"))
     }
 
     /// The controller restores all of a pod's port but its binding, which only a new sandbox brings.
@@ -69,8 +71,10 @@ extension Draft {
             let host = port.host,
             new(key)?.as(Port.self)?.attachment != port.attachment, new(.host(host)) != nil
         else { return }
-        throw .invalid(
-            key.label, "belongs to a running pod, which would lose its network", "delete the pod with kubectl")
+        throw APIError(
+            MachineError(
+                .inUse,
+                key.label, "belongs to a running pod, which would lose its network", "delete the pod with kubectl"))
     }
 
     /// Whether a port may take what operators gave it to a new name. It must not leave their limits or mirrors behind.

@@ -25,7 +25,8 @@ package protocol ClusterAdministration: ReplicatedNode {
 
 /// Does an operator's work on the leader of a cluster that the Helm chart has installed.
 package struct LifecycleController: Reconciler {
-    package static let caller = Caller(.kubernetes(tenant: ChartPod.tenant), role: .operator)
+    /// Not the translator's principal, whose share of the history is filled by pods.
+    package static let caller = Caller(.other("the Helm chart"), role: .operator)
     private static let changed = Trigger("Kubernetes life cycle")
     /// Most failures end sooner, such as a conflict, or a change of voters that waits for the one before.
     private static let alarmDelay = Duration.seconds(10)
