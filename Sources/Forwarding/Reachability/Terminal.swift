@@ -107,7 +107,8 @@ extension Terminal {
         self.init(id: .machines(number), port: port, index: index, gateways: domain.gateways, isLeased: isLeased)
         let networks = declared.isEmpty || isLeased ? Array(domain.networks) : port.addresses.map(\.network)
         onLink = networks.isEmpty ? .routed : Addresses(networks: networks)
-        if port.owner == Port.attachmentOwner { routed = onLink.union(Addresses(networks: port.hostRoutes)) }
+        // Without routes of its own, an attachment may have any that an operator added by hand.
+        if !port.hostRoutes.isEmpty { routed = onLink.union(Addresses(networks: port.hostRoutes)) }
         spare = Addresses(networks: port.allowed.map(\.prefix))
         if declared.isEmpty || isLeased { spare.formUnion(onLink) }
         spare.subtract(Addresses(addresses: networks.flatMap(\.unusable)))

@@ -87,10 +87,17 @@ struct ServiceObjects {
         problems.insert(reason)
         pools.removeAll { topology.pools[$0.path] == nil }
         for place in pools.indices {
-            let room = topology.pools[pools[place].path]?.members.count ?? 0
-            let members = pools[place].members
-            pools[place].members = Array(
-                (members.filter { $0.state == .up } + members.filter { $0.state != .up }).prefix(room))
+            let (old, wanted) = (topology.pools[pools[place].path]?.members ?? [], pools[place].members)
+            let known = Set(old.map(\.name))
+            func rank(_ member: PoolMember) -> Int {
+                (member.state == .up ? 0 : 2) + (known.contains(member.name) ? 0 : 1)
+            }
+            let kept = Set(
+                service.families.flatMap { family in
+                    wanted.filter { $0.address.family == family }.sorted { rank($0) < rank($1) }.prefix(
+                        old.count { $0.address.family == family })
+                })
+            pools[place].members = wanted.filter(kept.contains)
         }
         vips.removeAll { vip in
             var old = topology.vips[vip.path]

@@ -217,7 +217,7 @@ extension Translator {
             let mayBeName = port != 443 && !settings.loadBalancerAddresses.contains { $0.contains(address) }
             if apiServer.address.map({ $0 == address }) ?? mayBeName { return true }
         }
-        return inventory.slices(of: ResourceName("default", "kubernetes")).contains { slice in
+        return inventory.slices(of: Self.apiService).contains { slice in
             slice.ports.contains { $0.number == port }
                 && slice.endpoints.contains { address.isUnspecified || $0.address == address }
         }

@@ -56,6 +56,7 @@ package struct Translator: Sendable {
     private(set) var podHosts: [IPAddress: String] = [:]
     private var servicesOfDownMember: [IPAddress: [ResourceName]] = [:]
 
+    private var hasOtherControlPlane = false
     private var staleNamespaces: Set<String> = []
     private var staleServices: Set<ResourceName> = []
     var pending = [Set<Unit>](repeating: [], count: Unit.serviceStage + 1)
@@ -68,6 +69,7 @@ package struct Translator: Sendable {
     private var retryQueue: [Unit] = []
     var feedback: [Feedback] = []
 
+    static let apiService = ResourceName("default", "kubernetes")
     static let maxBatchSize = 128
     private static let unitsPerRetry = 32
 
@@ -103,6 +105,7 @@ package struct Translator: Sendable {
 
     package mutating func update(node name: String, _ node: NodeAddresses?) {
         inventory.nodes[name] = node
+        hasOtherControlPlane = true
         staleNamespaces.formUnion(inventory.policies.keys)
     }
 
@@ -113,7 +116,10 @@ package struct Translator: Sendable {
     }
 
     package mutating func update(slice name: ResourceName, _ slice: EndpointSlice?) {
-        for service in inventory.set(name, slice) { note(.service(service)) }
+        for service in inventory.set(name, slice) {
+            note(.service(service))
+            if service == Self.apiService { hasOtherControlPlane = true }
+        }
     }
 
     /// Tries again some of the units with a problem, in turns. Thousands may be over a quota.
@@ -167,10 +173,14 @@ package struct Translator: Sendable {
             oldSettings != settings || oldRouter != new.outsideRouter(of: bridge)?.path
             || old.bridges[bridge]?.networks != new.bridges[bridge]?.networks
         if isReconfigured {
-            for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { note(unit) }
+            for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { retry(unit) }
             staleServices.formUnion(inventory.services.keys)
         }
         if isReconfigured || old.hosts != new.hosts { for host in new.hosts.keys { note(.attachment(host: host)) } }
+        if exchange(&hasOtherControlPlane, with: false) {
+            staleServices.formUnion(
+                inventory.services.filter { !$1.externalIPs.isEmpty || $1.loadBalancer != nil }.keys)
+        }
         compilePolicies()
         assignAddresses()
     }

@@ -80,11 +80,14 @@ package struct KubernetesReconciler: Reconciler {
         }
         session.failure = failure.map { ($0, session.failure?.since ?? now) }
         guard session.isRetired || session.watch?.hasListed == true else { return }
+        let isBetweenRounds = !session.translator.isAmidStages
         session.watch?.deliver(to: &session.translator)
         let isDown = session.watch?.failure != nil
         if exchange(&session.wasWatchDown, with: isDown) { session.catchingUpUntil = now + .seconds(1) }
-        session.translator.isCurrent = !isDown && now >= session.catchingUpUntil ?? now
-        if now >= session.nextRetry, !session.translator.isAmidStages {
+        let hasCaughtUp = !isDown && now >= session.catchingUpUntil ?? now
+        // Policies that were missed are delivered only between rounds.
+        session.translator.isCurrent = hasCaughtUp && (isBetweenRounds || session.translator.isCurrent)
+        if now >= session.nextRetry, isBetweenRounds {
             session.translator.retry()
             session.nextRetry = now + Self.retryInterval
         }

@@ -198,12 +198,12 @@ def objects(lan):
         return link.getresponse().status
 
     own = {"router": "gw", "addresses": INNER, "port": 80, "pool": "first"}
-    check("a tenant creates a VIP", put("vips/shop/own", own) == 201)
-    check("but doesn't publish it", put("vips/shop/own", own | {"publish": True}) == 403)
+    check("a tenant creates a VIP", put("vip-objects/shop/own", own) == 201)
+    check("but doesn't publish it", put("vip-objects/shop/own", own | {"publish": True}) == 403)
     stored = lan.get("n1", "/v1/vip-objects/shop/lb-tcp")[1]
     for change in {"port": 22}, {"addresses": [ROUTER[4]]}, {"healthPort": 901}:
-        check(f"nor changes {next(iter(change))} of a published one", put("vips/shop/lb-tcp", stored | change) == 403)
-    check("except for its pool", put("vips/shop/lb-tcp", stored | {"pool": "near"}) == 200)
+        check(f"nor changes {next(iter(change))} of a published one", put("vip-objects/shop/lb-tcp", stored | change) == 403)
+    check("except for its pool", put("vip-objects/shop/lb-tcp", stored | {"pool": "near"}) == 200)
     router = lan.get("n1", "/v1/routers/shop/gw")[1]
     check("hostBgp is for operators", put("routers/shop/gw", router | {"hostBgp": {"as": "1", "peers": [{"address": ROUTER[4], "as": "2"}]}}) == 403)
 

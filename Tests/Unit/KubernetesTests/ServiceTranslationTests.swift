@@ -83,10 +83,11 @@ import Wire
 
     @Test func `no Service takes the port of the API server`() throws {
         var cluster = try TranslatedCluster()
-        try cluster.set(.slice, "default/kubernetes", slice(of: "kubernetes", "{ addresses: [203.0.113.1] }"))
         try cluster.set(
             .service, "a/s",
             "spec: { clusterIP: 10.96.0.2, externalIPs: [203.0.113.1], ports: [{ port: 80 }, { port: 8080 }] }")
+        try cluster.settle()
+        try cluster.set(.slice, "default/kubernetes", slice(of: "kubernetes", "{ addresses: [203.0.113.1] }"))
         try cluster.settle()
         #expect(cluster.topology.vips.published.values.map(\.port) == [80] && cluster.warnings.count == 1)
     }
@@ -105,6 +106,18 @@ import Wire
                     && cluster.members("s.a_tcp-80") == ["\(endpoint) port 8080"])
             cluster.refuses = { _ in true }
         }
+    }
+
+    @Test func `at a quota, a Service that grows keeps its endpoints of both families`() throws {
+        var cluster = try TranslatedCluster()
+        try cluster.set(.service, "a/s", "spec: { clusterIPs: [10.96.0.2, 'fd00:96::2'], ports: [{ port: 80 }] }")
+        for more in ["", ", { addresses: [10.244.0.4] }, { addresses: ['fd00::4'] }"] {
+            try cluster.set(
+                .slice, "a/s-x", slice(of: "s", "{ addresses: [10.244.0.5] }, { addresses: ['fd00::5'] }" + more))
+            try cluster.settle()
+            cluster.refuses = { _ in true }
+        }
+        #expect(cluster.members("s.a_tcp-80") == ["10.244.0.5 port 8080", "fd00::5 port 8080"])
     }
 
     @Test func `load balancers keep the address of their status, and wait for a free one`() throws {
