@@ -126,7 +126,11 @@ package struct ManifestWriter {
         if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {
             value.members.append(.init("encrypt", false))
         }
-        return format == .max ? value : key.kind.type.keys.omittingKeys(newerThan: format, from: value)
+        if format == .max { return value }
+        // A chain is written as the list of its rules.
+        let body = key.kind.type.spelling.body
+        let older = key.kind.type.keys.omittingKeys(newerThan: format, from: body.map { [$0: value] } ?? value)
+        return body.flatMap { older[$0] } ?? older
     }
 
     private mutating func writeFields(_ depth: Int, of key: ObjectKey?) {
