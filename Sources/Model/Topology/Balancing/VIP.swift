@@ -40,20 +40,6 @@ package struct VIP: Sendable, Equatable {
     package var poolPaths: Set<DevicePath> { [poolPath, externalPoolPath] }
 
     package func isPublished(on host: String) -> Bool { isPublished && (hosts.isEmpty || hosts.contains(host)) }
-
-    /// The VIP as the router's own workloads see it.
-    package var virtualAddresses: [VirtualAddress] {
-        addresses.filter { !$0.isUnspecified }.map {
-            VirtualAddress(id: path.name, $0, ipProtocol: transport.number, ports: [PortRange(port, port)], pool: pool)
-        }
-    }
-
-    /// The VIP as hosts publish it.
-    package var publishedPorts: [PublishedPort] {
-        isPublished
-            ? addresses.map { PublishedPort(transport, address: $0, ports: PortRange(port, port), target: entryPort) }
-            : []
-    }
 }
 
 extension VIP: TenantObject, OwnableObject {
