@@ -41,7 +41,7 @@ extension Judge {
             add(
                 Finding(
                     .problem, .clock, on: host.name, "clock of \(host.name)",
-                    "it is \(Self.duration(lag)) before the date of the program's file",
+                    "it is \(Self.duration(lag)) behind the modification time of the selvage binary",
                     remedy: "on \(host.name): \(Self.setting)"))
         }
     }

@@ -22,8 +22,8 @@ extension Judge {
             add(
                 Finding(
                     .warning, .kernel, on: first, "kernel of \(Self.list(plain))",
-                    "it has no openvswitch, so packets take the userspace engine",
-                    remedy: "modprobe openvswitch and restart the node, or keep this engine: --datapath userspace"))
+                    "the openvswitch module isn't loaded, so packets use the userspace datapath",
+                    remedy: "modprobe openvswitch and restart the node, or keep this datapath: --datapath userspace"))
         }
         summarizeHosts()
     }
@@ -33,13 +33,14 @@ extension Judge {
         func finding(_ severity: Finding.Severity, _ reason: String, _ remedy: String) -> [Finding] {
             [Finding(severity, .disk, on: host.name, "disk of \(host.name) at \(disk.path)", reason, remedy: remedy)]
         }
-        let room = "make room on \(host.name): df -h \(disk.path); df -i \(disk.path)"
+        let room = "free up space on \(host.name): df -h \(disk.path); df -i \(disk.path)"
         let faster = "see what else uses it on \(host.name) (iostat -x 1), or move the directory to a faster disk"
         if disk.isHanging {
-            return finding(.problem, "a write didn't end in \(DoctorLimits.diskSeconds) s", "on \(host.name): dmesg -T")
+            return finding(
+                .problem, "a write took more than \(DoctorLimits.diskSeconds) s", "on \(host.name): dmesg -T")
         }
         if let free = disk.freeBytes, free < DoctorLimits.fullDiskBytes {
-            return finding(.problem, "only \(free >> 20) MB are free, too little for changes", room)
+            return finding(.problem, "only \(free >> 20) MB are free, too little to accept changes", room)
         }
         if let files = disk.freeFiles, files < DoctorLimits.fewFiles {
             return finding(.problem, "only \(files) inodes are free", room)
@@ -70,15 +71,15 @@ extension Judge {
         let restore = "restore node.crt, node.key and authorities.pem, or selvage cluster remove \(host.name) and join"
         if let failure = certificate.failure { return [finding(.problem, thing, failure, restore)] }
         guard let authorityEnd = certificate.authorityEndSeconds else {
-            return [finding(.problem, thing, "no authority that the node trusts has signed it", restore)]
+            return [finding(.problem, thing, "it isn't signed by a CA that the node trusts", restore)]
         }
         var found: [Finding] = []
         if case let left = Double(certificate.endSeconds) - Double(host.clockSeconds), left <= 0 {
             let reason = "it expired \(duration(left)) ago by the clock of \(host.name)"
             found.append(
                 host.stage == .running
-                    ? finding(.problem, thing, reason, "check the clock, and that a voter runs: selvage cluster status")
-                    : finding(.warning, thing, reason, "check the clock, then start the node: it renews it"))
+                    ? finding(.problem, thing, reason, "check the clock and that a voter is up: selvage cluster status")
+                    : finding(.warning, thing, reason, "check the clock, then start the node to renew the certificate"))
         }
         if case let left = Double(authorityEnd) - Double(host.clockSeconds), left < DoctorLimits.authoritySeconds {
             found.append(
@@ -95,7 +96,7 @@ extension Judge {
         return [
             Finding(
                 kernel.lacksRights ? .unchecked : .problem, .kernel, on: host.name,
-                "filters that keep machines out of \(host.name)", failure,
+                "tc filters that isolate \(host.name) from workloads", failure,
                 remedy: kernel.lacksRights
                     ? "sudo selvage doctor" : "on \(host.name): modprobe -a sch_ingress cls_bpf cls_flower")
         ]
@@ -106,8 +107,11 @@ extension Judge {
         (host.missingAddresses ?? []).map { address in
             Finding(
                 .warning, .address, on: host.name, "address \(address) of \(host.name)",
-                "no interface of the host has it",
-                remedy: "unless the host is behind NAT: ip address add it, or see selvage cluster renumber --help")
+                "it isn't assigned to any interface",
+                remedy: """
+                    unless the host is behind NAT, assign it with ip address add, \
+                    or see selvage cluster renumber --help
+                    """)
         }
     }
 
@@ -132,7 +136,7 @@ extension Judge {
         }
         return Finding(
             .problem, .programs, on: host.name, "\(taken.isTCP ? "TCP" : "UDP") \(taken.port) of \(host.name)",
-            "\(holder) has this port", remedy: remedy)
+            "\(holder) is using this port", remedy: remedy)
     }
 
     private static func finding(of interface: InterfaceFacts, on host: String) -> Finding? {
@@ -142,7 +146,7 @@ extension Judge {
         }
         if let kind = InterfaceFacts.ownKinds[name], kind != interface.kind {
             return finding(
-                .problem, "another program made it, and the kernel's engine needs its name",
+                .problem, "another program created it, but the kernel datapath needs this name",
                 "on \(host): ip link set \(name) down name OTHER")
         }
         guard let port = interface.port else { return nil }
@@ -168,11 +172,11 @@ extension Judge {
         }
         summaries[.certificate] = lives.min().map { "certificates are valid for \(Self.duration($0)) or more" }
         if hosts.contains(where: { $0.kernel?.lacksRights == false }) {
-            summaries[.kernel] = "kernels have the modules that are needed"
+            summaries[.kernel] = "kernels have the required modules"
         }
-        if hosts.contains(where: { $0.missingAddresses != nil }) { summaries[.address] = "hosts have their addresses" }
+        if hosts.contains(where: { $0.missingAddresses != nil }) { summaries[.address] = "host addresses are assigned" }
         if hosts.contains(where: { $0.takenPorts != nil }) {
-            summaries[.programs] = "no other program has Selvage's ports or interfaces"
+            summaries[.programs] = "no other program uses Selvage's ports or interfaces"
         }
     }
 }

@@ -51,7 +51,7 @@ extension Judge {
             found.append(
                 Finding(
                     .problem, .node, on: to, "node \(to)", "it belongs to another cluster",
-                    remedy: "check the address; to join, make a new token: selvage cluster token"))
+                    remedy: "check the address; to join, create a new token: selvage cluster token"))
         }
         return found + (Self.withoutPartner(path, from: host).map { [$0] } ?? [])
     }
@@ -72,11 +72,11 @@ extension Judge {
                 remedy: "on \(to): systemctl start selvage\(waiting)")
         }
         if path.tunnels.contains(where: { ($0.pings?.bytes ?? 0) > 0 }) {
-            return Finding(.problem, .tcp, on: to, thing, "\(reason), although it answers pings", remedy: opening)
+            return Finding(.problem, .tcp, on: to, thing, "\(reason), although it replies to pings", remedy: opening)
         }
         return Finding(
             .problem, .tcp, on: to, thing, reason,
-            remedy: "check that \(to) is on, and the route to it: ip route get \(path.address). Then \(opening)")
+            remedy: "check that \(to) is up, and check the route: ip route get \(path.address). Then \(opening)")
     }
 
     /// The finding for a host that can be reached, but doesn't report which probes arrive.
@@ -89,16 +89,16 @@ extension Judge {
             // A node answers by a connection of its own, so the fault is usually at the host that asks.
             return Finding(
                 .problem, .node, on: to, "node \(to)",
-                "it accepts connections, but doesn't answer \(senders): \(path.silence ?? "no reason is known")",
-                remedy: "answers need TCP to the peer port of \(senders). On \(to): selvage doctor")
+                "it accepts connections, but doesn't respond to \(senders): \(path.silence ?? "reason unknown")",
+                remedy: "responses need a TCP connection to the peer port of \(senders). On \(to): selvage doctor")
         case .absent:
             return Finding(
                 .unchecked, .udp, on: host.name, "UDP and tunnels of \(host.name)",
-                "they are tried between running nodes, or with a doctor that waits",
-                remedy: "run selvage doctor again when the nodes run, or see selvage doctor --help for --wait-for")
+                "testing them requires running nodes, or selvage doctor --wait-for on the other host",
+                remedy: "run selvage doctor again when the nodes are up, or see selvage doctor --help for --wait-for")
         case .unwilling:
             return Finding(
-                .problem, .node, on: to, "doctor of \(to)", "it doesn't wait for \(senders)",
+                .problem, .node, on: to, "doctor on \(to)", "it isn't waiting for \(senders)",
                 remedy: "on \(to): selvage doctor --wait-for \(path.silence ?? "ADDRESS")")
         }
     }
@@ -112,7 +112,7 @@ extension Judge {
         guard passage.bytes == 0 else { return nil }
         if let interruption = passage.interruption {
             return Finding(
-                .unchecked, check, on: to, thing, "not tried from \(senders): \(interruption)",
+                .unchecked, check, on: to, thing, "not tested from \(senders): \(interruption)",
                 remedy: "run selvage doctor again, as root")
         }
         if let refusal = passage.refusal {
@@ -125,7 +125,7 @@ extension Judge {
     }
 
     private static func opening(_ rule: String, on host: String) -> String {
-        "open it in all firewalls on the way; on \(host): nft insert rule inet filter input \(rule) accept"
+        "open it in all firewalls on the path; on \(host): nft insert rule inet filter input \(rule) accept"
     }
 
     // MARK: - Tunnels
@@ -148,7 +148,7 @@ extension Judge {
         return Finding(
             .problem, .tunnel, on: to, "tunnel to \(place)", "it is down at \(Self.senders)",
             remedy: (tunnel.probes?.bytes ?? 0) > 0
-                ? "packets arrive there, so ask the node why it doesn't answer: selvage datapath --host \(to)"
+                ? "packets arrive, so check why the node doesn't reply: selvage datapath --host \(to)"
                 : Self.opening(rule, on: to))
     }
 
@@ -175,12 +175,12 @@ extension Judge {
             let bytes = worst.passage.bytes
             let cards = paths.filter(\.passage.isLimitedHere).map(\.from)
             let directions = Self.list(paths.map { "\($0.from) to \($0.to)" })
-            let place = cards.isEmpty ? "the switches and cards on the way" : "the card of \(Self.list(cards))"
+            let place = cards.isEmpty ? "the switches and NICs on the path" : "the NIC of \(Self.list(cards))"
             var finding = Finding(
                 .problem, .mtu, on: cards.first ?? worst.to,
                 "MTU of the underlay" + (zone == "default" ? "" : " \(zone)"),
                 "packets of \(worst.mtu) bytes don't pass from \(directions); \(bytes) bytes do",
-                remedy: "raise the MTU of \(place) (ip link set CARD mtu \(worst.mtu))" + lowering(zone, to: bytes))
+                remedy: "raise the MTU of \(place) (ip link set NIC mtu \(worst.mtu))" + lowering(zone, to: bytes))
             finding.passingBytes = bytes
             add(finding)
         }
@@ -191,9 +191,9 @@ extension Judge {
         guard bytes >= 1280 else { return "" }
         let setting = zone == "default" ? "mtu: \(bytes)" : "zones: { \(zone): { mtu: \(bytes) } }"
         guard hosts.allSatisfy({ $0.stage != .new }) else {
-            return ", or plan with \(setting) in the manifest, and try that: selvage doctor --mtu \(bytes) ..."
+            return ", or set \(setting) in the manifest, and test it: selvage doctor --mtu \(bytes) ..."
         }
-        return ", or lower the cluster's: echo '{ \(setting), tenants: {} }' | selvage apply -"
+        return ", or lower the cluster's MTU: echo '{ \(setting), tenants: {} }' | selvage apply -"
     }
 
     private mutating func summarizePaths() {
@@ -206,7 +206,7 @@ extension Judge {
             (.api, paths.count { $0.apiPort?.outcome == .open }, "TCP reaches the API"),
             (.udp, paths.count { ($0.datagrams?.bytes ?? 0) > 0 }, "UDP reaches the peer port"),
             (.tunnel, tunnels.count { ($0.probes?.bytes ?? 0) > 0 }, kind + "tunnel packets arrive"),
-            (.mtu, sizes.count, "full packets of \(sizes.min() ?? 0) bytes pass"),
+            (.mtu, sizes.count, "full-size packets of \(sizes.min() ?? 0) bytes pass"),
         ]
         for (check, count, text) in counts where count > 0 {
             summaries[check] = "\(text) in \(Self.counted(count, "direction"))"
@@ -227,8 +227,8 @@ extension PortTrial.Outcome {
         switch self {
         case .open: "are accepted"
         case .refused: "are refused"
-        case .silent: "get no answer"
-        case .unreachable: "find no route"
+        case .silent: "time out"
+        case .unreachable: "have no route"
         }
     }
 }

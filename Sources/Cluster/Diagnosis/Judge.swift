@@ -22,14 +22,14 @@ struct Judge {
             }
             switch absence.cause {
             case .older(let version):
-                add(finding(.unchecked, "it runs \(version), which has no doctor", "upgrade it: see upgrade.md"))
+                add(finding(.unchecked, "it runs \(version), which lacks selvage doctor", "upgrade it: see upgrade.md"))
             case .behindOlder(let node):
-                add(finding(.unchecked, "\(node) is too old to ask it", "run selvage doctor on an upgraded host"))
+                add(finding(.unchecked, "\(node) is too old to query it", "run selvage doctor on an upgraded host"))
             case .silent(let reason):
                 let isExplained = findings.contains { $0.severity == .problem && $0.host == host }
                 add(
                     finding(
-                        isExplained ? .unchecked : .problem, "it can't be asked from here: \(reason)",
+                        isExplained ? .unchecked : .problem, "it can't be queried from this host: \(reason)",
                         "on \(host): selvage doctor"))
             case .stopped(let reason, let start): add(finding(.problem, reason, start))
             }
@@ -37,7 +37,7 @@ struct Judge {
         for address in examination.missedVisitors {
             add(
                 Finding(
-                    .problem, .node, on: address, "doctor of \(address)", "it didn't come in time",
+                    .problem, .node, on: address, "doctor on \(address)", "it didn't connect in time",
                     remedy: "wait again, and run on \(address): selvage doctor ADDRESS, with this host's address"))
         }
     }

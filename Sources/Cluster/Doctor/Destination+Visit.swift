@@ -106,7 +106,7 @@ extension Destination {
 /// The client of a waiting doctor.
 private struct Desk: Sendable {
     struct Silence: Error, CustomStringConvertible {
-        var description: String { "the doctor there stopped answering" }
+        var description: String { "selvage doctor on the remote host stopped responding" }
     }
 
     var place: (host: String, port: Int)

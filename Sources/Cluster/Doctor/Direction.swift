@@ -24,7 +24,7 @@ struct Direction: Sendable {
             passage.interruption = try await hear(watch).failure
             while passage.interruption == nil, !search.isFinished {
                 guard ContinuousClock.now < deadline else {
-                    passage.interruption = "the hosts answer too slowly"
+                    passage.interruption = "the hosts respond too slowly"
                     break
                 }
                 let outcome = try await send(ProbeRound(nonce: watch.nonce, carrier: carrier, sizes: search.sizes))

@@ -30,7 +30,7 @@ extension DiskFacts {
     private static func timeWrites(in directory: String) throws(SystemError) -> Double {
         var name = Array("\(directory)/.selvage-doctor-XXXXXX".utf8CString)
         let file = mkstemp(&name)
-        if file < 0 { throw SystemError(errno, "make a file in \(directory)") }
+        if file < 0 { throw SystemError(errno, "create a file in \(directory)") }
         defer { close(file) }
         unlink(name)
         let page = [UInt8](repeating: 0x5e, count: 4096)

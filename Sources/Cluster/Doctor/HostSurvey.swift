@@ -103,7 +103,7 @@ package struct HostSurvey: Sendable {
     private static func tryKernel() -> KernelFacts {
         var facts = KernelFacts(hasOpenVSwitch: (try? NetlinkSocket(protocol: 16).family("ovs_datapath")) != nil)
         let namespace: NetworkNamespace
-        do { namespace = try NetworkNamespace.make("a trial of filters") } catch {
+        do { namespace = try NetworkNamespace.make("the tc filter test") } catch {
             facts.filterFailure = "\(error)"
             facts.lacksRights = true
             return facts

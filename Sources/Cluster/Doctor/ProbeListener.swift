@@ -54,7 +54,7 @@ package final class ProbeListener: Sendable {
         let kind = Kind(ipProtocol: watch.carrier.ipProtocol, family: watch.isIPv6 ? .ipv6 : .ipv4)
         return state.withLock { state in
             guard state.watches[watch.nonce] != nil || state.watches.count < DoctorLimits.watches else {
-                return Hearing(failure: "too many doctors ask at once")
+                return Hearing(failure: "too many concurrent selvage doctor runs")
             }
             let socket: Descriptor
             do { socket = try state.sockets[kind] ?? ProbeSockets.listen(kind.ipProtocol, kind.family) } catch {

@@ -42,7 +42,7 @@ extension DockerDriver {
                         try NetworkNamespace.open(sandbox).inside { try Self.addRoutes(to: networks, settings) }
                     }
                 } catch  where attempt == 100 {
-                    DroppedErrors.note("a Docker container lacks the routes of a network", error)
+                    DroppedErrors.note("can't add a network's routes to a Docker container", error)
                 } catch {}
             }
         }
@@ -51,7 +51,7 @@ extension DockerDriver {
     private static func addRoutes(to networks: [Prefix], _ settings: GuestSettings) throws {
         let route = try RouteNetlink()
         guard let link = try route.links().first(where: { $0.mac == settings.mac }) else {
-            throw MachineError(.notFound, settings.interface, "didn't reach the container", "connect it again")
+            throw MachineError(.notFound, settings.interface, "didn't appear in the container", "connect it again")
         }
         let metric = 2000 + UInt32(link.index)
         for gateway in settings.gateways {

@@ -102,7 +102,7 @@ package struct DockerDriver: Sendable {
             throw MachineError(
                 .invalid, name, "has no subnet \(wanted?.description ?? "of \(family)")",
                 wanted == nil && family == .ipv4
-                    ? "give it one: Docker needs it, unless it has --ipv4=false" : "selvage get bridges lists them")
+                    ? "add an IPv4 subnet, or pass --ipv4=false to Docker" : "selvage get bridges lists them")
         }
         if wanted == nil { try Self.countOffer(network) }
         let id: Value = ["options": body[at: "Options"], "subnet": .text(network)]
@@ -120,7 +120,7 @@ package struct DockerDriver: Sendable {
             guard offers[network, default: 0] > mostOffers else { return }
             offers[network] = nil
             throw MachineError(
-                .invalid, network, "is refused by Docker, as the host has a route there", "add --subnet \(network)")
+                .invalid, network, "is refused by Docker because it overlaps a host route", "add --subnet \(network)")
         }
     }
 
@@ -204,7 +204,7 @@ package struct DockerDriver: Sendable {
         Self.unpublished.withLock { $0[veth.name] = mappings }
     }
 
-    static let lostPort = MachineError(.notFound, "the container", "has lost its port", "start it again")
+    static let lostPort = MachineError(.notFound, "the container", "has lost its port", "restart it")
 
     private static func options(of port: Port, labels: Value) throws -> ContainerOptions {
         var options = try ContainerOptions(network: ["bridge": .text(port.path.device)], owner: owner)
@@ -288,7 +288,7 @@ package struct DockerDriver: Sendable {
                 let container = container == nil ? try await name(veth, body, seconds: 300) : container
                 if let container { try await addAliases(veth, body, container: container) }
             } catch  where (error as? APIRefusal)?.status != 404 {
-                DroppedErrors.note("a container of Docker lacks its names", error)
+                DroppedErrors.note("can't register a Docker container's DNS names", error)
             } catch {}
         }
         let settings = try await node.settle(node.replica.state.topology.port(at: place(veth)) ?? known)

@@ -38,7 +38,7 @@ extension GuestInventory {
             guard let found = try result.get() else { return }
             nics += found
             complete.insert(source)
-        } catch { failures[source] = error is ClientError ? "its socket doesn't answer" : "\(error)" }
+        } catch { failures[source] = error is ClientError ? "its socket isn't responding" : "\(error)" }
     }
 
     /// The guests of all nodes: during a migration the file is still in the source's directory.

@@ -62,7 +62,7 @@ package struct GuestInventory: Sendable {
             guard let guest = port.guest, let source = port.owner.flatMap(GuestNIC.Source.init), source != .unidentified
             else { continue }
             if guest.host == host, !complete.contains(source), failures[source] == nil {
-                inventory.failures[source] = "it doesn't run"
+                inventory.failures[source] = "it isn't running"
             }
             let words = guest.id.split(separator: " ")
             if source == .proxmox, words.count > 2, proxmoxMembers.contains(String(words[1])) {

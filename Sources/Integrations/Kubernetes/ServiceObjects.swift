@@ -72,7 +72,7 @@ struct ServiceObjects {
             publish("_external", others, port: item.port.number)
             guard let balancer = service.loadBalancer else { continue }
             guard let ranges = balancer.sourceRanges else {
-                problems.insert("loadBalancerSourceRanges has an invalid network, so the load balancer is closed")
+                problems.insert("loadBalancerSourceRanges has an invalid network, so all clients are blocked")
                 continue
             }
             (vip.clients, vip.isAnnounced) = (ranges, context.assigned != nil)

@@ -109,7 +109,7 @@ package struct KubernetesReconciler: Reconciler {
     private func client(_ kubeconfig: String?) throws -> KubernetesClient {
         if let kubeconfig { return try KubernetesClient(kubeconfig: kubeconfig) }
         guard let apiServer else {
-            throw MachineError(.invalid, "the leader", "is no pod of the cluster", "make this node a learner")
+            throw MachineError(.invalid, "the leader", "isn't a pod in the cluster", "make this node a learner")
         }
         return try KubernetesClient(inCluster: apiServer)
     }
@@ -151,7 +151,7 @@ package struct KubernetesReconciler: Reconciler {
                     .kubernetes, about: tenant,
                     "tenant \(tenant) isn't in sync with its Kubernetes API server: \(printable(text, limit: 400))",
                     remedy:
-                        "check the API server, and the credentials and their rights; running pods and Services keep working"
+                        "check the API server, credentials and RBAC permissions; running pods and Services keep working"
                 ))
         }
         return found

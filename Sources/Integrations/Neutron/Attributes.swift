@@ -173,7 +173,7 @@ extension Resource {
     /// Terraform lists a network's provider attributes as its only segment.
     private func withSegment(_ body: Value) throws -> Value {
         guard self == .network, let segments = body["segments"]?.items else { return body }
-        guard segments.count <= 1 else { throw NeutronError.invalid("a network has one segment") }
+        guard segments.count <= 1 else { throw NeutronError.invalid("a network can have only one segment") }
         var flat = body
         flat["segments"] = nil
         let given = segments.flatMap(\.members).filter { !["", "0"].contains($0.value.text) }

@@ -44,7 +44,7 @@ package struct DriverSettings: Sendable, Equatable {
         if let nova = given["nova"], !nova.isNull, format >= novaFormat {
             guard !nova.string("host").isEmpty, (1...65_535).contains(nova.number("port") ?? 0),
                 nova.json.count <= 32_768
-            else { throw NeutronError.invalid("nova needs host and port, and has up to 32 KiB with its authorities") }
+            else { throw NeutronError.invalid("nova needs host and port, and is limited to 32 KiB including CAs") }
             for key in ["host", "port", "authorities"] { values[key] = nova[key] }
             password = nova.string("secret")
         }

@@ -26,7 +26,7 @@ struct ListQuery {
 
     private static func require(_ words: [String], in known: [String], _ what: String) throws {
         guard let odd = words.first(where: { !known.contains($0) }) else { return }
-        throw NeutronError.invalid("\(odd) is no \(what): \(suggestion(odd, known))")
+        throw NeutronError.invalid("\(odd) is not a valid \(what): \(suggestion(odd, known))")
     }
 
     private static func name(of pair: String) -> String { String(pair.prefix { $0 != "=" }) }

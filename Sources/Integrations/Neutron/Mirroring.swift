@@ -17,7 +17,7 @@ struct Mirroring {
         cloud = Cloud(topology)
         guard cloud.isMirror || cloud.hasNoDevices else {
             throw NeutronError(
-                409, "Conflict", "the cluster has networks or routers of its own Neutron API: delete them first")
+                409, "Conflict", "the cluster has networks or routers from its built-in Neutron API: delete them first")
         }
         cloud.isMirror = true
     }
@@ -30,7 +30,7 @@ struct Mirroring {
             guard let kind = Resource(plural: scope.string("collection")), let filter = scope["filter"],
                 filter.isObject, scope["items"]?.isArray == true
             else {
-                throw NeutronError.invalid("a scope has collection, filter and items")
+                throw NeutronError.invalid("a scope needs collection, filter and items")
             }
             let allowed = filter.members.map { (key: $0.key, values: Set($0.value.items.compactMap(\.text))) }
             for old in cloud.all(kind, where: { old in allowed.allSatisfy { $0.values.contains(old.string($0.key)) } })

@@ -96,7 +96,7 @@ package struct NeutronRequest: Sendable {
             return (200, [kind.plural: .array(try ListQuery(kind, query).page(of: all).map(selected))])
         case "POST":
             let bulk = body[kind.plural]?.items
-            if bulk?.count ?? 0 > 256 { throw NeutronError.invalid("create up to 256 resources at once") }
+            if bulk?.count ?? 0 > 256 { throw NeutronError.invalid("a request can create at most 256 resources") }
             let made = try (bulk ?? [body[kind.rawValue] ?? .null]).map { try session.create(kind, from: $0) }.map {
                 session.view(kind, $0)
             }
@@ -138,7 +138,9 @@ package struct NeutronRequest: Sendable {
         var new = tag == nil ? [] : old.filter { $0 != tag }
         if method == "PUT" { new += tag.map { [$0] } ?? body.list("tags") } else if method != "DELETE" { throw unknown }
         let shape = Attribute.Shape.list(.text)
-        guard let tags = shape.normalized(.array(new)) else { throw NeutronError.invalid("tags are \(shape.words)") }
+        guard let tags = shape.normalized(.array(new)) else {
+            throw NeutronError.invalid("tags must be \(shape.words)")
+        }
         session.store(kind, resource, setting: ["tags": tags])
         return method == "DELETE" ? (204, nil) : tag == nil ? (200, ["tags": tags]) : (201, nil)
     }

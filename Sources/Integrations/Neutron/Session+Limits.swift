@@ -18,7 +18,7 @@ extension Session {
             throw NeutronError(
                 409, "OverQuota",
                 "Quota exceeded for resources: \(kinds.map(\.rawValue)). The limit \(limit.rawValue) is \(most): "
-                    + "delete some, or ask an operator to raise it in limits of tenant \(project)")
+                    + "delete some, or ask an operator to raise this quota for tenant \(project)")
         }
     }
 }

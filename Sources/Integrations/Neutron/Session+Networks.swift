@@ -15,7 +15,7 @@ extension Session {
 
     func settleNetwork(_ network: Value, _ given: Value) throws {
         if let mtu = given.number("mtu"), mtu > topology.roomInTunnels {
-            throw NeutronError.invalid("mtu \(mtu) doesn't fit into the tunnels: use up to \(topology.roomInTunnels)")
+            throw NeutronError.invalid("mtu \(mtu) exceeds the overlay MTU: use at most \(topology.roomInTunnels)")
         }
         if network["provider:network_type"] == "vlan", network.number("provider:segmentation_id") == nil {
             throw NeutronError.invalid("a vlan network needs provider:segmentation_id")
@@ -28,7 +28,7 @@ extension Session {
             throw NeutronError.inUse(.network, network.id, by: "port \(port.id) of another project")
         }
         if network["provider:network_type"] != "vxlan", DevicePath(network.string("provider:physical_network")) == nil {
-            throw NeutronError.invalid("provider:physical_network is the bridge that leads outside, as tenant/bridge")
+            throw NeutronError.invalid("provider:physical_network must name the external bridge, as tenant/bridge")
         }
         if !network.flag("router:external"),
             let port = cloud.all(.port, "network_id", network.id).first(where: {
@@ -43,7 +43,7 @@ extension Session {
         let network = try own(.network, subnet.string("network_id"))
         guard let cidr = subnet.network("cidr"), subnet.number("ip_version") == (cidr.family == .ipv4 ? 4 : 6),
             (8...cidr.family.width - 2).contains(cidr.length), !cidr.address.isMulticast
-        else { throw NeutronError.invalid("cidr must be a network of ip_version, from /8 to one of four addresses") }
+        else { throw NeutronError.invalid("cidr must be a unicast network of ip_version, /8 to /30 (IPv6: /126)") }
         if let other = subnets(of: network.id).first(where: {
             $0.id != subnet.id && $0.network("cidr")?.overlaps(cidr) == true
         }) {
@@ -60,7 +60,7 @@ extension Session {
         if old == nil, given["gateway_ip"] == nil { subnet["gateway_ip"] = .text(cidr.address.advanced(by: 1)) }
         let gateway = subnet.address("gateway_ip")
         if let gateway, !cidr.mayHaveGateway(gateway) {
-            throw NeutronError.invalid("gateway_ip \(gateway) is no address of \(cidr)")
+            throw NeutronError.invalid("gateway_ip \(gateway) is not a valid address in \(cidr)")
         }
         if let was = old?.address("gateway_ip"), was != gateway,
             let port = cloud.all(.port, "network_id", network.id).first(where: {
@@ -80,7 +80,7 @@ extension Session {
         let pools = subnet.pools
         for (index, pool) in pools.enumerated() {
             guard cidr.isHost(pool.first), cidr.isHost(pool.last), pool.first <= pool.last else {
-                throw NeutronError.invalid("allocation pool \(pool) is no range of \(cidr)")
+                throw NeutronError.invalid("allocation pool \(pool) is not a valid range in \(cidr)")
             }
             if gateway.map(pool.contains) == true
                 || pools[..<index].contains(where: { $0.first <= pool.last && pool.first <= $0.last })
@@ -107,7 +107,7 @@ extension Session {
                 port[$0] != old?[$0]
             })
         {
-            throw NeutronError.invalid("ports of routers and floating addresses are changed by their own requests")
+            throw NeutronError.invalid("change router and floating IP ports through the router or floating IP")
         }
         // In another project's network, these would let a machine pass for a neighbor.
         if !owns(network),
@@ -141,7 +141,7 @@ extension Session {
     /// - Parameter wanted: subnets, addresses or both; `nil`: one address of each family.
     func address(_ port: inout Value, wanted: [Value]?) throws {
         if wanted?.count ?? 0 > 8 {
-            throw NeutronError.invalid("a port has up to 8 fixed_ips: use allowed_address_pairs")
+            throw NeutronError.invalid("a port can have at most 8 fixed_ips: use allowed_address_pairs")
         }
         let subnets = subnets(of: port.string("network_id"))
         let neighbors = cloud.all(.port, "network_id", port.string("network_id")).filter { $0.id != port.id }
@@ -160,7 +160,7 @@ extension Session {
                 address.flatMap({
                     port.router == nil ? subnet.network("cidr")?.isHost($0) : subnet.network("cidr")?.mayHaveGateway($0)
                 }) != false
-            else { throw NeutronError.invalid("\(item.words()) is in no subnet of the network") }
+            else { throw NeutronError.invalid("\(item.words()) isn't in any subnet of the network") }
             if let address, taken.contains(address) {
                 throw NeutronError(409, "IpAddressAlreadyAllocated", "\(address) belongs to another port")
             }

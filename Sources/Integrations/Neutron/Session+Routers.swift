@@ -9,7 +9,7 @@ extension Session {
             router["external_gateway_info"] = try setGateway(of: router.id, info)
         }
         if let route = strandedRoute(of: router) {
-            throw NeutronError.invalid("the next hop of \(route.words()) is in no subnet of the router")
+            throw NeutronError.invalid("the next hop of \(route.words()) isn't in any subnet of the router")
         }
     }
 
@@ -77,13 +77,13 @@ extension Session {
             if port["device_id"] != "" { throw NeutronError.inUse(.port, id, by: "device \(port.string("device_id"))") }
             if port.addresses.isEmpty { throw NeutronError.invalid("port \(id) has no address") }
         } else {
-            guard let id = body["subnet_id"]?.text else { throw NeutronError.invalid("name a subnet_id or a port_id") }
+            guard let id = body["subnet_id"]?.text else { throw NeutronError.invalid("specify subnet_id or port_id") }
             let subnet = try own(.subnet, id)
             guard let gateway = subnet.address("gateway_ip") else {
                 throw NeutronError.invalid("subnet \(id) has no gateway_ip")
             }
             if cloud.ports(ofRouter: router.id).flatMap(\.subnets).contains(id) {
-                throw NeutronError.invalid("the router is in subnet \(id) already")
+                throw NeutronError.invalid("the router already has an interface in subnet \(id)")
             }
             port = servicePort(DeviceOwner.interface, of: router.id, in: subnet.string("network_id"))
             port["project_id"] = router["project_id"]
@@ -161,7 +161,7 @@ extension Session {
             })
         else {
             throw NeutronError(
-                404, "ExternalGatewayForFloatingIPNotFound", "no router leads from port \(id) to network \(network)")
+                404, "ExternalGatewayForFloatingIPNotFound", "no router connects port \(id) to network \(network)")
         }
         for other in cloud.all(.floatingIP, "port_id", id)
         where other.id != floating.id && other["fixed_ip_address"] == fixed["ip_address"] {

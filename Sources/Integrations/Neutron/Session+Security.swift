@@ -47,11 +47,11 @@ extension Session {
         let match = try Drawing.match(of: rule)
         if rule["ethertype"] == "IPv6", [43, 44, 51, 60].contains(match.number("protocol")) {
             throw NeutronError.invalid(
-                "rules look behind the extension headers of IPv6: name the protocol that follows")
+                "rules can't match IPv6 extension headers: specify the upper-layer protocol")
         }
         for other in cloud.all(.rule, "security_group_id", group.id)
         where other["direction"] == rule["direction"] && (try? Drawing.match(of: other)) == match {
-            throw NeutronError(409, "SecurityGroupRuleExists", "rule \(other.id) is the same")
+            throw NeutronError(409, "SecurityGroupRuleExists", "an identical rule exists: \(other.id)")
         }
     }
 }

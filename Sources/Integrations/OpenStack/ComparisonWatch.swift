@@ -31,13 +31,13 @@ package struct ComparisonWatch: Sendable {
         if now - last > Double(Self.missed * intervalSeconds) {
             return Alarm(
                 .neutron,
-                "Neutron hasn't compared its resources for \(Int(now - last)) s, so deleted rules may be open",
+                "Neutron hasn't compared its resources for \(Int(now - last)) s, so deleted rules may still apply",
                 remedy: "start neutron-periodic-workers, or neutron-server before 2025.1, and read its log")
         }
         return problem.isEmpty
             ? nil
             : Alarm(
-                .neutron, "the copy of Neutron's resources differs (\(problem))",
-                remedy: "change or delete the resource in Neutron, whose log has more")
+                .neutron, "the copy of Neutron's resources is out of sync (\(problem))",
+                remedy: "change or delete the resource in Neutron; see Neutron's log for details")
     }
 }

@@ -62,7 +62,7 @@ package struct KeystoneAPI: ForeignAPI {
         default:
             throw APIError(
                 404, "not-found", "Not found",
-                "this is no Keystone: selvage cluster keys manages users and their projects")
+                "this is not a full Keystone: manage users and projects with selvage cluster keys")
         }
     }
 
@@ -75,7 +75,7 @@ package struct KeystoneAPI: ForeignAPI {
         }
         let project = caller.tenant ?? NeutronRequest.operatorsProject
         if let scope, scope != project {
-            throw .unauthorized("\(caller.name) is of the project \(project): name that, or none")
+            throw .unauthorized("\(caller.name) belongs to project \(project): specify that project, or none")
         }
         let now = replica.timeOfDay.now
         let token: Value = [

@@ -36,8 +36,8 @@ package final class MetadataRelay: Sendable {
         do {
             let response = try await Self.fetch(question, of: instance, from: nova)
             switch response.status {
-            case 403: report("refuses the signature of requests")
-            case 500...: report("answers with status \(response.status)")
+            case 403: report("rejects the request signature")
+            case 500...: report("responds with status \(response.status)")
             default: report(nil)
             }
             return MetadataRequest.head(

@@ -102,7 +102,7 @@ struct ContainerLink {
     /// Checks that port, interface, addresses and routes are still there.
     func check(in path: String, routes: [DHCPRoute]) async throws {
         func lost(_ what: String) -> MachineError {
-            MachineError(.notFound, interface, "has lost \(what)", "start the container again")
+            MachineError(.notFound, interface, "has lost \(what)", "restart the container")
         }
         guard let settings = try await node.interfaces().first(where: { $0.interface == veth.name }) else {
             throw lost("its port")

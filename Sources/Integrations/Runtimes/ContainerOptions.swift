@@ -97,7 +97,7 @@ package struct ContainerOptions {
         // Whoever may label a container must not reach other bridges by that.
         let name = port.hasPrefix(bridge + "/") ? String(port.dropFirst(bridge.count + 1)) : port
         guard isValidName(name) else {
-            throw MachineError(.invalid, port, "is no port of \(bridge)", "name a port of the network's bridge")
+            throw MachineError(.invalid, port, "is not a port of \(bridge)", "name a port of the network's bridge")
         }
         if hasOwnGroups {
             throw MachineError(.invalid, port, "has security groups of its own", "leave out selvage.security")
@@ -115,7 +115,7 @@ extension PublishedPort {
     /// Checks a runtime's mapping. There may be one for each of 65,535 ports.
     package init(_ transport: String, address: Value, port: Int?, target: Int?, count: Int = 1) throws {
         guard let port, port != 0 else {
-            throw MachineError(.invalid, "a published port", "has no number on the host", "name both, as in -p 8080:80")
+            throw MachineError(.invalid, "a published port", "has no host port", "specify both ports, as in -p 8080:80")
         }
         let own = address.word.flatMap { IPAddress($0) }
         guard let known = Transport(rawValue: transport.lowercased()), let target, own != nil || address.word == nil,

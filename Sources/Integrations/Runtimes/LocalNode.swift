@@ -71,7 +71,7 @@ struct LocalNode {
     }
 
     private static func settings(_ value: Value) throws -> GuestSettings {
-        try GuestSettings(checking: value, as: "the node's answer")
+        try GuestSettings(checking: value, as: "the node's response")
     }
 
     static func isTemporary(_ error: any Error) -> Bool {

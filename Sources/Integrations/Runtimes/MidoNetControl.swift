@@ -9,8 +9,8 @@ enum MidoNetControl {
         USAGE: mm-ctl --bind-port PORT INTERFACE
                mm-ctl --unbind-port PORT
 
-        Connects a machine of this host to a Selvage port. PORT is the port's uuid, or tenant/bridge/port.
-        A port that is in use on another host moves when the machine sends its first frame here.
+        Connects a workload on this host to a Selvage port. PORT is the port's uuid, or tenant/bridge/port.
+        A port that is in use on another host moves when the workload sends its first frame here.
         """
 
     static func run(_ arguments: [String]) async -> Int32 {

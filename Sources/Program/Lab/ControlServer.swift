@@ -59,7 +59,7 @@ package enum ControlClient {
         setsockopt(connection.number, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
         ControlWire.write(try JSONEncoder().encode(request), connection)
         guard let line = ControlWire.readLine(connection) else {
-            throw SystemError(ETIMEDOUT, "get an answer from \(path)")
+            throw SystemError(ETIMEDOUT, "get a response from \(path)")
         }
         return try JSONDecoder().decode(Response.self, from: line)
     }

@@ -25,13 +25,13 @@ package struct Lab: Sendable {
             guard running.contains(name) else {
                 throw LabError(
                     "no lab \(name) is running",
-                    running.isEmpty ? "selvage lab up FILE starts one" : "running: \(running.joined(separator: ", "))")
+                    running.isEmpty ? "start one: selvage lab up FILE" : "running: \(running.joined(separator: ", "))")
             }
             return try Lab(name: name)
         }
-        guard let only = running.first else { throw LabError("no lab is running", "selvage lab up FILE starts one") }
+        guard let only = running.first else { throw LabError("no lab is running", "start one: selvage lab up FILE") }
         guard running.count == 1 else {
-            throw LabError("several labs are running: \(running.joined(separator: ", "))", "say which with --lab NAME")
+            throw LabError("several labs are running: \(running.joined(separator: ", "))", "select one with --lab NAME")
         }
         return try Lab(name: only)
     }
@@ -45,13 +45,13 @@ package struct Lab: Sendable {
         let manifest = try ManifestReader.read(text, file: file)
         guard manifest.lab != nil else {
             throw LabError(
-                "\(file): has no lab part", "add lab: with hosts and machines; cluster-examples/hello.yaml shows how")
+                "\(file): has no lab section", "add lab: with hosts and workloads; see cluster-examples/hello.yaml")
         }
         let lab = try Lab(name: name)
         if lab.directory.supervisor != nil {
             throw LabError(
                 "lab \(name) is running already",
-                "selvage lab down --lab \(name) ends it; selvage lab apply \(file) changes it")
+                "stop it with selvage lab down --lab \(name), or update it with selvage lab apply \(file)")
         }
         lab.directory.remove()
         try lab.directory.create()
@@ -73,13 +73,13 @@ package struct Lab: Sendable {
 
     /// The kernel refuses a new /proc in a user namespace if it would uncover something.
     static let coveredProc = LabError(
-        "the lab can't mount /proc, because parts of it are covered, as in most containers",
+        "the lab can't mount /proc, because parts of it are masked, as in most containers",
         "run it as root or on the host, or start the container with --security-opt unmask=ALL (podman) or systempaths=unconfined (Docker)"
     )
 
     private func begin(_ file: String, hasDisks: Bool, mapsUser: Bool) throws -> SupervisorStartup {
         var ends: [Int32] = [0, 0]
-        if pipe(&ends) < 0 { throw SystemError(errno, "make a pipe") }
+        if pipe(&ends) < 0 { throw SystemError(errno, "create a pipe") }
         _ = fcntl(ends[0], F_SETFD, FD_CLOEXEC)
         let log = Glibc.open(directory.log, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0o600)
         let null = Glibc.open("/dev/null", O_RDWR | O_CLOEXEC)
@@ -121,8 +121,9 @@ package struct Lab: Sendable {
 
     /// The reason why the system refused the namespaces, and the command that allows them.
     private static func refusal(_ code: Int32, _ stage: Int32) -> LabError {
-        let error = SystemError(code, stage == 1 || stage == 2 ? "make a user namespace" : "make the lab's namespaces")
-        guard stage <= 3 else { return LabError("\(error)", "this is a fault of Selvage: please report it") }
+        let error = SystemError(
+            code, stage == 1 || stage == 2 ? "create a user namespace" : "create the lab's namespaces")
+        guard stage <= 3 else { return LabError("\(error)", "this is a bug in Selvage: please report it") }
         for (name, wanted) in [
             ("kernel.unprivileged_userns_clone", "1"), ("kernel.apparmor_restrict_unprivileged_userns", "0"),
         ] {
@@ -132,7 +133,7 @@ package struct Lab: Sendable {
                 value != wanted
             {
                 return LabError(
-                    "\(error): this system keeps unprivileged users from making user namespaces (\(name) is \(value))",
+                    "\(error): this system restricts unprivileged user namespaces (\(name) is \(value))",
                     "run the lab's commands with sudo; or allow this for all programs: sudo sysctl -w \(name)=\(wanted)"
                 )
             }
@@ -141,7 +142,7 @@ package struct Lab: Sendable {
             Int(value.filter(\.isNumber)) == 0
         {
             return LabError(
-                "\(error): user namespaces are switched off (user.max_user_namespaces is 0)",
+                "\(error): user namespaces are disabled (user.max_user_namespaces is 0)",
                 "run the lab's commands with sudo; or allow this for all programs: sudo sysctl -w user.max_user_namespaces=10000"
             )
         }
@@ -183,7 +184,7 @@ package struct Lab: Sendable {
     /// Runs a program in a machine or on a host, with this terminal; returns its exit status.
     package func execute(in place: String, _ command: [String]) throws -> Int32 {
         guard let pid = directory.supervisor else {
-            throw LabError("lab \(directory.name) is not running", "selvage lab up FILE starts it")
+            throw LabError("lab \(directory.name) is not running", "start it with selvage lab up FILE")
         }
         let plan = try manifest().lab ?? LabPlan()
         let path: String
@@ -193,7 +194,7 @@ package struct Lab: Sendable {
             path = directory.hostNamespace(place)
         } else {
             let known = plan.machines.keys.sorted().map(\.description) + plan.hosts + plan.places
-            throw LabError("\(place): no such machine or host", "there are \(known.joined(separator: ", "))")
+            throw LabError("\(place): no such workload or host", "choose from \(known.joined(separator: ", "))")
         }
         let world = "/proc/\(pid)"
         var descriptors: [Descriptor] = []

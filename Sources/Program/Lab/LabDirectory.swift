@@ -16,8 +16,8 @@ package struct LabDirectory: Sendable {
     package init(name: String) throws {
         guard isValidName(name) else {
             throw LabError(
-                "\(name): not a name for a lab",
-                "use 1 to 63 letters, digits, \"-\", \"_\" and \".\", first a letter or digit")
+                "\(name): not a valid lab name",
+                "use 1 to 63 letters, digits, \"-\", \"_\" and \".\", starting with a letter or digit")
         }
         try LabDirectory.checkBase()
         self.name = name
@@ -45,7 +45,7 @@ package struct LabDirectory: Sendable {
         guard isPrivateDirectory(base) ?? true else {
             throw LabError(
                 "\(base) belongs to another user, or others can write to it",
-                "remove it, or set XDG_RUNTIME_DIR to a directory of yours")
+                "remove it, or set XDG_RUNTIME_DIR to a directory that you own")
         }
     }
 

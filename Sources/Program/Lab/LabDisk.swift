@@ -26,8 +26,8 @@ final class LabDisk: Sendable {
         listener = Self.wait(on: parent) { cl_intercept_syncs() }
         guard listener >= 0 else {
             throw LabError(
-                "\(SystemError(listener, "give the hosts disks"))",
-                "--disks needs seccomp's notifications (Linux 5.5), which some containers use up: start the lab without it"
+                "\(SystemError(listener, "create per-host disks"))",
+                "--disks needs seccomp notifications (Linux 5.5), which some containers don't provide: omit --disks"
             )
         }
         mkdir(path, 0o700)

@@ -58,7 +58,7 @@ struct LabNodes: Sendable {
             try await client(host).value("POST", "/v1/cluster/tokens", body: TokenRequest(seconds: 600, role: nil))
         }
         guard let token = answer.token else {
-            throw LabError("\(host) made no token", "see \(directory.nodeLog(host))")
+            throw LabError("\(host) did not create a join token", "see \(directory.nodeLog(host))")
         }
         return token
     }
@@ -81,7 +81,7 @@ struct LabNodes: Sendable {
         }
         if let late = answer.wait?.lagging, !late.isEmpty {
             throw LabError(
-                "\(late.joined(separator: ", ")) did not put revision \(answer.revision) in force in time",
+                "\(late.joined(separator: ", ")) did not apply revision \(answer.revision) in time",
                 "their logs are \(late.map { directory.nodeLog($0) }.joined(separator: ", "))")
         }
     }

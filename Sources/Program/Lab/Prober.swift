@@ -249,7 +249,7 @@ private final class EchoServer: Sendable {
         if number < 0 { return nil }
         socket = Descriptor(number)
         var ends: [Int32] = [0, 0]
-        if pipe(&ends) < 0 { throw SystemError(errno, "make a pipe") }
+        if pipe(&ends) < 0 { throw SystemError(errno, "create a pipe") }
         stopper = (ends[0], ends[1])
         let peers = Peers()
         self.peers = peers

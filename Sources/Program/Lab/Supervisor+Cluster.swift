@@ -61,7 +61,7 @@ extension Supervisor {
     private func underlayAddress(_ host: String) throws -> String {
         let address = world.withLock { $0.manifest?.topology.hosts[host]?.tunnelAddresses["default"] }
         guard let address else {
-            throw LabError("\(host): has no address", "this is a fault of Selvage: please report it")
+            throw LabError("\(host): has no address", "this is a bug in Selvage: please report it")
         }
         return address.description
     }
@@ -94,7 +94,7 @@ extension Supervisor {
     private func didNot(_ host: String, _ what: String) -> LabError {
         let log = (try? String(contentsOfFile: directory.nodeLog(host), encoding: .utf8)) ?? ""
         return LabError(
-            "the node of \(host) did not \(what)",
+            "the node on \(host) did not \(what)",
             log.isEmpty ? "its log is empty" : log.split(separator: "\n").suffix(10).joined(separator: "\n    "))
     }
 
@@ -128,7 +128,7 @@ extension Supervisor {
             let deadline = monotonicNanoseconds() + Supervisor.patience
             while let reason = nodes.whyNotReady(host) {
                 if !isRunning(host) { throw didNot(host, "start") }
-                if monotonicNanoseconds() > deadline { throw didNot(host, "get ready: \(reason)") }
+                if monotonicNanoseconds() > deadline { throw didNot(host, "become ready: \(reason)") }
                 usleep(10_000)
             }
         }
@@ -145,7 +145,7 @@ extension Supervisor {
         guard let host = firstReady(of: hosts) else {
             throw LabError(
                 "no node of the lab has a leader",
-                "start ended nodes with selvage lab start HOST, and end partitions with selvage lab heal")
+                "start stopped nodes with selvage lab start HOST, and remove partitions with selvage lab heal")
         }
         return host
     }
@@ -181,7 +181,7 @@ extension Supervisor {
     func requireHost(_ host: String) throws {
         let hosts = world.withLock { $0.manifest?.lab?.hosts ?? [] }
         guard hosts.contains(host) else {
-            throw LabError("\(host): no such host", "there are \(hosts.joined(separator: ", "))")
+            throw LabError("\(host): no such host", "choose from \(hosts.joined(separator: ", "))")
         }
     }
 
@@ -214,7 +214,7 @@ extension Supervisor {
         if world.withLock({ killOutside(host, &$0) }) { return }
         try requireHost(host)
         guard nodeProcess(host) != nil else {
-            throw LabError("the node of \(host) does not run", "selvage lab start \(host) starts it")
+            throw LabError("the node on \(host) is not running", "start it with selvage lab start \(host)")
         }
         killNode(host)
     }

@@ -27,7 +27,7 @@ extension Supervisor {
     func filter(by cuts: Set<Cut>, _ world: inout World) throws {
         let byReceiver = Dictionary(grouping: cuts, by: \.to)
         if let crowded = byReceiver.first(where: { $0.value.count > Cut.mostToHost }) {
-            throw LabError("\(crowded.key): more than \(Cut.mostToHost) cuts towards one host", "end some of them")
+            throw LabError("\(crowded.key): more than \(Cut.mostToHost) cuts toward one host", "remove some cuts")
         }
         let control = try TrafficControl()
         let holders = try control.holders()

@@ -91,7 +91,7 @@ extension Supervisor {
         killNode(clone)
         if world.withLock({ $0.clones[clone] }) == nil {
             guard world.withLock({ $0.clones.count }) < Self.mostClones else {
-                throw LabError("a lab has clones of \(Self.mostClones) hosts at most", "start a new lab")
+                throw LabError("a lab can clone at most \(Self.mostClones) hosts", "start a new lab")
             }
             try copyDisk(of: host, to: directory.nodeData(clone))
             try world.withLock { try addComputer(clone, beside: host, &$0) }

@@ -71,8 +71,8 @@ extension Supervisor {
         // The thread that waits for all child processes may get the status first.
         if cl_wait(pid, 0, &status) > 0, status != 0 {
             throw LabError(
-                "a router between hosts refused the configuration for new hosts",
-                "start the lab again: selvage lab down, then selvage lab up FILE")
+                "a fabric router rejected the configuration for new hosts",
+                "restart the lab: selvage lab down, then selvage lab up FILE")
         }
     }
 

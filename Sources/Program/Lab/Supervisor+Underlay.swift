@@ -66,7 +66,7 @@ extension Supervisor {
         guard let router = world.withLock({ $0.manifest?.lab?.fabric.first }) else { return }
         throw LabError(
             "this lab can't be partitioned: its hosts are connected by routers, not by switches",
-            "take down a cable instead: selvage lab exec \(router) -- ip link set HOST down")
+            "take down a link instead: selvage lab exec \(router) -- ip link set HOST down")
     }
 
     func removeCables(_ host: String) {

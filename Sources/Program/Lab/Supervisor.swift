@@ -101,7 +101,7 @@ package final class Supervisor: Sendable {
                 world.withLock { world in
                     for (host, node) in world.nodes where node == pid {
                         world.nodes[host] = 0
-                        log("the node of \(host) ended with status \(status); its log is \(directory.nodeLog(host))")
+                        log("the node on \(host) exited with status \(status); its log is \(directory.nodeLog(host))")
                     }
                 }
             }
@@ -220,13 +220,13 @@ package final class Supervisor: Sendable {
         do {
             let manifest = try ManifestReader.read(text, file: file)
             guard manifest.lab != nil else {
-                throw LabError("\(file): has no lab part", "add lab: with hosts and machines")
+                throw LabError("\(file): has no lab section", "add lab: with hosts and workloads")
             }
             let fabric = world.withLock { $0.manifest?.lab?.fabric }
             guard manifest.lab?.fabric == fabric else {
                 throw LabError(
-                    "\(file): fabric has other routers than in the running lab",
-                    "start the lab again: selvage lab down, then selvage lab up \(file)")
+                    "\(file): the fabric routers differ from those in the running lab",
+                    "restart the lab: selvage lab down, then selvage lab up \(file)")
             }
             // Validate first: a manifest that the cluster refuses must not change machines.
             try nodes.apply(text, file: file, asking: try readyHost(), dryRun: true)
@@ -265,7 +265,7 @@ package final class Supervisor: Sendable {
                         (status.staleSeconds.map { ["no leader for \(Int($0)) s: its topology may be stale"] } ?? [])
                             + status.problems
                             + status.ports.compactMap { port in port.problem.map { "\(port.port): \($0)" } }
-                    } ?? ["the node does not run: selvage lab start \(host)"])
+                    } ?? ["the node is not running: selvage lab start \(host)"])
             },
             machines: plan.machines.sorted { $0.key < $1.key }.map { path, machine in
                 var addresses = machine.addresses.map(\.description)
@@ -321,7 +321,7 @@ package final class Supervisor: Sendable {
             probe: expectation.probe.description + (expectation.family == .ipv6 ? " ipv6" : ""),
             expected: expectation.reaches, reached: false, milliseconds: nil, note: "")
         guard let source = machines[expectation.from] else {
-            result.note = "there is no machine \(expectation.from)"
+            result.note = "there is no workload \(expectation.from)"
             return result
         }
         let address: IPAddress?
@@ -341,7 +341,7 @@ package final class Supervisor: Sendable {
             if let host = plan.machines[answerer]?.host, hosts.last != host { hosts.append(host) }
         }
         guard let address else {
-            result.note = "the machine has no such address"
+            result.note = "the workload has no such address"
             return result
         }
         result.packet = expectation.probe.packet(to: address)

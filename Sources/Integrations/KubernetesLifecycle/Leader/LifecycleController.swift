@@ -97,7 +97,7 @@ package struct LifecycleController: Reconciler {
             }
         }
         try await replica.barrier()
-        await attempt("follow Kubernetes' Nodes", remedy: "check the API server, and the chart's value apiServer") {
+        await attempt("watch Kubernetes Nodes", remedy: "check the API server, and the chart's value apiServer") {
             let nodes = try watches.nodes.current()
             let info = try await publish(watches.info.current().first, nodes)
             let values = try watches.values.current().first
@@ -110,14 +110,14 @@ package struct LifecycleController: Reconciler {
                 }
             }
             // A transaction of its own, so that a refused value doesn't keep pods from reaching new Nodes.
-            await attempt("add the Nodes to reach", remedy: "add the nodes' networks to the chart's value reach") {
+            await attempt("let pods reach the Nodes", remedy: "add the nodes' networks to the chart's value reach") {
                 try await write { draft in
                     draft.edit { ChartValues.extendReach(in: &$0, to: nodes.flatMap(\.addresses)) }
                 }
             }
             let remedy = "start the hosts that are down, or delete their Nodes"
             let deleted = Set(info.hosts).subtracting(nodes.map(\.host))
-            await attempt("change the members", remedy: remedy) {
+            await attempt("change cluster membership", remedy: remedy) {
                 try await changeMembers(nodes, deleted: deleted, leaderSeconds: (pass.now - since) / .seconds(1))
             }
             for host in deleted.sorted() {

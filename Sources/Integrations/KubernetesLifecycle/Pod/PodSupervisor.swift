@@ -57,12 +57,12 @@ package struct PodSupervisor {
             case .terminated: return 0
             case .successor:
                 lease.take()?.handOver()
-                Log.kubernetes.info("handed this host over, and standing by")
+                Log.kubernetes.info("handed this host over to another pod: standing by")
                 // After a reboot the older pod may start last. The rolling update must still proceed.
                 ChartPod.setReady(true)
             case .timeout, .heartbeat:
                 lease = try HostLease.takeIfFree()
-                if lease != nil { Log.kubernetes.warning("the successor has ended: resuming") }
+                if lease != nil { Log.kubernetes.warning("the replacement pod has exited: resuming") }
             }
         }
     }
