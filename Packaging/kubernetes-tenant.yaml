@@ -1,4 +1,5 @@
-# The account by which an existing Selvage cluster serves Kubernetes as a tenant. The Helm chart doesn't need this file.
+# The service account that an existing Selvage cluster uses to serve Kubernetes as a tenant. The Helm chart doesn't need
+# this file.
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -9,7 +9,7 @@ Recommends: nftables
 Suggests: (bird or frr)
 
 %description
-Selvage connects virtual machines and containers on 1 to 64 hosts by virtual
+Selvage connects virtual machines and containers on 1 to 64 hosts through virtual
 bridges and routers, with firewalls, NAT, load balancing, DHCP, DNS and BGP.
 It needs no controller and no database server.
 
@@ -29,7 +29,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now selvage.service
     # From version 4.20 on, rpm may run this script in a network namespace of its own.
     systemd-run --quiet --collect --service-type=oneshot --property=EnvironmentFile=-/etc/selvage/node.env \
-        /usr/bin/selvage dismantle '$OPTIONS' || echo "Selvage's interfaces and rules stay: see journalctl -t selvage" >&2
+        /usr/bin/selvage dismantle '$OPTIONS' || echo "Selvage's interfaces and rules were not removed: see journalctl -t selvage" >&2
 fi
 
 %postun

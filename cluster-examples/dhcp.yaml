@@ -1,4 +1,5 @@
-# Machines ask for their addresses. The host where one asks answers; there is no server to place, and a lease is known to all.
+# Distributed DHCP: each host replies to its own workloads' requests, and leases are replicated to all hosts. There is
+# no DHCP server to deploy.
 tunnel: vxlan
 
 tenants:
@@ -6,9 +7,9 @@ tenants:
     bridges:
       office:
         subnet: [10.0.1.0/24, "fd00:1::/64"]
-        # Machines make themselves IPv6 addresses of this, and know the way out.
+        # Router advertisements give workloads an IPv6 prefix for SLAAC and a default route.
         ra: { dns: ["fd00:2::53"], search: office.example }
-        # desk.office.acme.internal and so on, at 10.0.1.1.
+        # Serves DNS names such as desk.office.acme.internal at 10.0.1.1.
         dns: true
         dhcp:
           range: 10.0.1.100-10.0.1.199
@@ -18,9 +19,9 @@ tenants:
           routes: ["192.0.2.0/24 via 10.0.1.254"]
           hosts: ["02:00:00:00:00:07 10.0.1.7 printer"]
         ports:
-          # This one has the address that its port says.
+          # DHCP assigns the address that is set on the port.
           desk: { mac: "02:00:00:00:00:01", address: 10.0.1.11/24 }
-          # These get one of the range.
+          # These get an address from the range, except for the printer, which has a reservation above.
           laptop: { mac: "02:00:00:00:00:02" }
           phone: { mac: "02:00:00:00:00:03" }
           printer: { mac: "02:00:00:00:00:07" }
@@ -28,7 +29,7 @@ tenants:
         subnet: [10.0.2.0/24, "fd00:2::/64"]
         ports: [web]
       lobby:
-        # Here machines are given IPv6 addresses, and make none.
+        # Workloads on this bridge get IPv6 addresses from DHCPv6 instead of SLAAC.
         subnet: "fd00:3::/64"
         ra: true
         dhcp: { range: "fd00:3::100-fd00:3::1ff", dns: ["fd00:2::53"] }
@@ -47,5 +48,5 @@ lab:
     acme/servers/web: { host: h3, address: [10.0.2.21/24, "fd00:2::21/64"] }
   expect:
     - acme/servers/web reaches 10.0.2.1
-    # Nobody has asked yet.
+    # The laptop has not requested a lease yet.
     - acme/office/laptop cannot reach 10.0.1.1

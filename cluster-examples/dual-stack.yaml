@@ -15,7 +15,7 @@ tenants:
     routers:
       gw:
         links:
-          - { bridge: web }                   # takes 10.0.1.1 and fd00:1::1
+          - { bridge: web }                   # gets 10.0.1.1 and fd00:1::1
           - { bridge: db }
         routes:
           - { to: "fd00:dead::/32", type: reject }

@@ -1,4 +1,4 @@
-# A firewall without a box: each port's chains are asked on the host where a packet comes in, wherever it goes.
+# A distributed firewall: all rule chains on a packet's path are evaluated on the host where it enters the overlay.
 tunnel: gre
 
 tenants:
@@ -7,13 +7,13 @@ tenants:
       offices: [198.51.100.0/28, 203.0.113.7]
     portGroups: [web]
     chains:
-      # What the machines may send: anything, and what they send opens the way back.
+      # Workloads may open any connection. Connections are tracked so that replies are allowed.
       from-machine:
         - { id: replies, state: [established, related], action: accept }
         - { id: arp, etherType: arp, action: accept }
         - { id: new, state: new, action: accept }
         - { id: rest, action: drop }
-      # What may reach web servers.
+      # Traffic allowed to the web servers.
       to-web:
         - { id: replies, state: [established, related], action: accept }
         - { id: arp, etherType: arp, action: accept }
@@ -21,7 +21,7 @@ tenants:
         - { id: ping, protocol: icmp, icmp: 8, state: new, action: accept }
         - { id: offices, sourceGroup: offices, protocol: tcp, destinationPort: 22, state: new, action: accept }
         - { id: rest, action: drop }
-      # Databases are for web servers; everybody else is told so.
+      # Only web servers may reach the databases. Other traffic is rejected.
       to-db:
         - { id: replies, state: [established, related], action: accept }
         - { id: arp, etherType: arp, action: accept }

@@ -1,5 +1,5 @@
-# Servers share what one address is asked for. No balancer is in the way: each packet goes from the host where it comes in
-# straight to the host of its server, which sees the client's own address.
+# Distributed load balancing: connections to a VIP are spread across a pool of servers. There is no proxy. Each packet
+# goes directly from the ingress host to the server's host, and the server sees the client's address.
 tunnel: vxlan
 
 tenants:
@@ -11,12 +11,12 @@ tenants:
       dns:
         subnet: 10.0.2.0/24
         ports: [ns1, ns2]
-      # Stands for the world outside.
+      # Simulates the external network.
       internet:
         ports: [client, visitor]
     pools:
-      # By turns, www2 twice as often as www1. www3 is being taken out of service: it gets nothing new. Each is asked for a page
-      # now and then, and gets nothing new while it does not answer as it should.
+      # Weighted round robin: www2 gets twice as many connections as www1. www3 is draining, so it gets no new
+      # connections. Neither does a member that fails the HTTP health check.
       www:
         algorithm: round-robin
         monitor: { type: http, path: /, status: 200-399, delay: 1, timeout: 0.5 }
@@ -26,16 +26,16 @@ tenants:
           - { address: 10.0.1.13, port: 8080, state: drain }
       www6:
         members: [{ address: "fd00:1::11", port: 8080 }]
-      # Every host chooses the same server for a question, also one that has never seen its client.
+      # Consistent hashing: every host picks the same server for a query, even if it has never seen the client.
       names:
         algorithm: maglev
         members: [10.0.2.21, 10.0.2.22]
-      # A client comes back to its server for five minutes after its last new connection.
+      # Session persistence: a client stays with its server for five minutes after its last new connection.
       carts:
         algorithm: least-connections
         persistence: 300
         members: [{ address: 10.0.1.12, port: 9000 }]
-      # Nobody serves this yet: whoever asks is told so at once.
+      # An empty pool: connections are rejected immediately.
       soon:
         members: []
     routers:
@@ -67,12 +67,12 @@ lab:
     - shop/internet/client reaches 203.0.113.10
     - shop/internet/client reaches 203.0.113.10 tcp 9000 at shop/web/www2 9000 as 203.0.113.99
     - shop/internet/client reaches 2001:db8::10 tcp 80 at shop/web/www1 8080 as 2001:db8::99
-    # From the servers' own network, seen by its own address, and from a server to itself.
+    # A client in the servers' subnet keeps its source address, and a server can reach itself through the VIP.
     - shop/web/admin reaches 203.0.113.10 tcp 9000 at shop/web/www2 9000 as 10.0.1.99
     - shop/web/www2 reaches 203.0.113.10 tcp 9000 at shop/web/www2 9000
-    # What is not asked for by a virtual address the router refuses itself.
+    # The router rejects connections to a port that has no VIP, and to a VIP whose pool is empty.
     - shop/internet/client cannot reach 203.0.113.10 tcp 22 at shop/web/www1
     - shop/internet/client cannot reach 203.0.113.11 tcp 80 at shop/web/www1 8080
-    # The servers are there by their own addresses as well.
+    # The servers are also reachable at their own addresses.
     - shop/internet/visitor reaches shop/web/www1 tcp 8080 as 203.0.113.98
     - shop/web/www1 reaches shop/dns/ns1 udp 53 as 10.0.1.11

@@ -1,9 +1,9 @@
-# Copies of what passes, for somebody who looks at it.
+# Port mirroring: copy traffic to an analyzer.
 #
-# `watch` copies what a server sends and gets - ahead of filters on its way in, behind them on its way out - to an analyzer on
-# another host, headers only; `edge` copies what leaves by one side of the router, as far as conditions say so, at most 20 Mbit/s
-# on each host. While an analyzer's host does not answer nothing is copied. An operator may send copies to hosts outside
-# as well, as `outside` would if it were switched on: tshark reads them there.
+# `watch` copies the first 128 bytes of a server's packets to an analyzer on another host. Packets from the server are
+# copied before filtering, and packets to it after filtering. `edge` copies matching packets that leave through one
+# router port, at up to 20 Mbit/s per host. Mirroring pauses while the analyzer's host is unreachable. An operator can
+# also mirror to an external collector such as tshark: `outside` does so over ERSPAN once it is enabled.
 tunnel: vxlan
 tenants:
   shop:

@@ -1,8 +1,8 @@
-# Multicast that reaches those who joined a group, and nobody else.
+# IGMP and MLD snooping: multicast reaches only the workloads that have joined the group.
 #
-# Machines say which groups they want by IGMP and MLD, as they do anywhere; the bridge takes note where they are, all hosts know
-# it, and a packet is copied at the host where it comes in, once for each host with listeners. Groups of the link alone, such as
-# those by which neighbors find each other, go to all.
+# The bridge learns group memberships from IGMP and MLD reports and replicates them to all hosts. The ingress host sends
+# one copy of a packet to each host that has listeners. Link-local groups, such as those for neighbor discovery, are
+# flooded to all ports.
 tunnel: vxlan
 tenants:
   studio:
@@ -13,7 +13,7 @@ tenants:
         ports: [camera, screen, recorder, office]
       hall:
         subnet: 10.0.2.0/24
-        # What nobody joined goes to all here, as it would on a simple switch; a router that is there asks by itself.
+        # Flood groups that have no listeners, as a simple switch does, and leave queries to an external querier.
         multicast: { querier: false, unknown: flood }
         ports: [speaker, stand]
 lab:
@@ -32,5 +32,5 @@ lab:
     - studio/stage/screen reaches ff15::2 udp 5004 at studio/stage/recorder
     - studio/stage/camera reaches 224.0.0.251 udp 5353 at studio/stage/recorder
     - studio/hall/speaker reaches 239.1.1.1 udp 5004 at studio/hall/stand
-    # Other networks have groups of their own.
+    # Multicast groups are separate on each bridge.
     - studio/hall/speaker cannot reach 239.1.1.1 udp 5004 at studio/stage/screen

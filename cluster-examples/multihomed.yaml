@@ -1,8 +1,9 @@
-# Two hosts with uplinks to two providers each. To them it is one router of one system; whichever uplink is left carries on.
+# BGP multihoming: two hosts each have uplinks to two upstream routers, which see them as one router in one AS.
+# If an uplink fails, traffic moves to the remaining uplinks.
 #   selvage lab up cluster-examples/multihomed.yaml
 #   selvage lab check
 #   selvage bgp status
-# It needs Debian's packages bird2 (for uplinks), frr and gobgpd (which play the providers).
+# Requires the Debian packages bird2 (for the uplinks), and frr and gobgpd (for the upstream routers).
 tunnel: vxlan
 
 tenants:
@@ -23,8 +24,8 @@ tenants:
             host: h1
             interface: isp2
             address: 100.64.1.6/30
-            # It knows no BFD: what it does not hear of for as long as hold says, seconds, it gives up, and it is not to wait for a
-            # daemon to begin anew while there is another way.
+            # This peer has no BFD, so a 3-second hold time detects failures. Graceful restart is off so that the peer
+            # switches to the other uplink instead of waiting for the BGP daemon to restart.
             peers: [{ address: 100.64.1.5, as: 65200, hold: 3, gracefulRestart: false }]
           h2-isp1:
             host: h2

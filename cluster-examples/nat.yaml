@@ -1,4 +1,4 @@
-# Addresses of machines are the tenant's own; outside they go by a few that the router translates to and from.
+# NAT: workloads have private addresses, and the router maps them to a few external addresses.
 tunnel: gre
 
 tenants:
@@ -10,7 +10,7 @@ tenants:
       db:
         subnet: 10.0.2.0/24
         ports: [sql]
-      # Stands for the world outside.
+      # Simulates the external network.
       internet:
         ports: [client, server]
     routers:
@@ -20,13 +20,13 @@ tenants:
           - { bridge: db }
           - { bridge: internet, address: 203.0.113.1/24 }
         nat:
-          # Port forwarding: whoever asks 203.0.113.10 for a page gets it from vm1.
+          # Port forwarding: HTTP requests to 203.0.113.10 go to vm1, and DNS queries go to sql.
           - { id: http, protocol: tcp, destination: 203.0.113.10, destinationPort: 80, action: dnat 10.0.1.11 port 8080 }
           - { id: dns, protocol: udp, destination: 203.0.113.10, destinationPort: 53, action: dnat 10.0.2.21 }
-          # Web machines share two addresses, databases go by the router's own.
+          # SNAT: web servers share two addresses, and databases use the router's address.
           - { id: web, source: 10.0.1.0/24, outPort: edge/internet, action: snat 203.0.113.5-203.0.113.6 }
           - { id: db, source: 10.0.2.0/24, outPort: edge/internet, action: masquerade }
-        # An address that is one machine's, whatever the protocol.
+        # A floating IP maps to one workload, for all protocols.
         floating:
           203.0.113.20: 10.0.1.12
 
@@ -48,11 +48,11 @@ lab:
     - acme/internet/client reaches 203.0.113.20
     - acme/internet/client reaches 203.0.113.20 tcp 22 at acme/web/vm2 as 203.0.113.99
     - acme/web/vm2 reaches acme/internet/server tcp 443 as 203.0.113.20
-    # The same addresses from inside, and from the machines' own network.
+    # Hairpin NAT: the external addresses also work from inside the tenant, even from the target's own subnet.
     - acme/db/sql reaches 203.0.113.20 tcp 22 at acme/web/vm2
     - acme/web/vm1 reaches 203.0.113.20
     - acme/web/vm1 reaches 203.0.113.20 tcp 22 at acme/web/vm2
     - acme/web/vm2 reaches 203.0.113.10 tcp 80 at acme/web/vm1 8080
     - acme/web/vm1 reaches 203.0.113.10 tcp 80 at acme/web/vm1 8080
-    # Inside the tenant nothing is translated.
+    # NAT does not apply to traffic between private addresses.
     - acme/web/vm1 reaches acme/db/sql tcp 5432 as 10.0.1.11

@@ -1,21 +1,21 @@
-# A bridge that reaches into an office: two hosts have a cable to the same switch there, VLAN 100 of which is the bridge's network.
-# The two ports are one segment: the one that works and has the higher preference carries, the other one stands by. When its cable,
-# host or tunnels die the other takes over within 0.8 s, and tells the switch.
+# A redundant L2 gateway: two hosts connect to the same office switch and extend a bridge to its VLAN 100. The two ports
+# form one Ethernet segment. The working port with the higher preference is active, and the other is on standby. If the
+# active port's link, host or tunnels fail, the standby takes over within 0.8 s and updates the switch's MAC table.
 #
 #   selvage lab exec printer -- ping 10.0.1.11
-#   selvage lab exec h1 -- ip link set lan0 down      the first cable is cut
+#   selvage lab exec h1 -- ip link set lan0 down      fail the active link
 #   selvage trace acme/office/vm1 'icmp to 10.0.1.50'
 tenants:
   acme:
     bridges:
       office: { subnet: 10.0.1.0/24, ports: { vm1: {}, vm2: {}, vm3: {} } }
-      # What has tags is a bridge of its own; it is linked to the networks that its VLANs are.
+      # Trunk ports go on a separate bridge, which links each VLAN to the bridge for that network.
       floor:
         ports:
           wall1: { host: h1, interface: lan0, trunk: [100], native: none, segment: wall, preference: 200 }
           wall2: { host: h2, interface: lan0, trunk: [100], native: none, segment: wall }
         links: [{ bridge: office, vlan: 100 }]
-      # Without tags it takes no bridge of its own.
+      # Untagged gateway ports need no separate bridge.
       desk:
         subnet: 10.0.2.0/24
         ports:
@@ -31,7 +31,7 @@ lab:
     acme/office/vm2: { host: h2, address: 10.0.1.12/24 }
     acme/office/vm3: { host: h3, address: 10.0.1.13/24 }
     acme/desk/vm4: { host: h1, address: 10.0.2.11/24 }
-  # Switches that are not ours, and who is at them.
+  # Simulated physical switches and the devices attached to them.
   lans:
     floor:
       ports: [acme/floor/wall1, acme/floor/wall2]

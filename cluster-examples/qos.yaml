@@ -1,8 +1,8 @@
-# Limits of what machines send and get, and a mark of what one sends. Try
+# QoS: rate limits, a bandwidth guarantee and DSCP marking. Try:
 #   selvage lab exec acme/office/backup -- iperf3 -s &
 #   selvage lab exec acme/office/phone -- iperf3 -c 10.0.1.12 -u -b 100M
 tunnel: vxlan
-# What its interface to other hosts sends: of that it may promise.
+# The bandwidth of the host's underlay interface, from which guarantees are allocated.
 hosts:
   h1: { rate: 1G }
 
@@ -11,10 +11,10 @@ tenants:
     bridges:
       office:
         ports:
-          # Bits a second from the Ethernet header on; what it sends is marked "expedited forwarding", in the tunnel too, and gets
-          # through however much the desk sends to other hosts.
+          # Rates are in bits per second, including the Ethernet header. The phone's packets are marked Expedited
+          # Forwarding, also in the tunnel header, and get 2 Mbit/s however much the desk sends to other hosts.
           phone: { address: 10.0.1.11/24, qos: { egress: 2M, ingress: 2M, guarantee: 2M, dscp: 46 } }
-          # A large burst, for TCP makes more of a limit with one.
+          # A large burst size helps TCP get close to the rate limit.
           backup: { address: 10.0.1.12/24, qos: { egress: 50M, egressBurst: 4M, dscp: 8 } }
           desk: { address: 10.0.1.13/24 }
 

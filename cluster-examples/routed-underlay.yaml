@@ -1,12 +1,13 @@
-# Hosts in a routed network, as in racks with two leaf switches that are routers: no address is of a card. Each host has its address on
-# its loopback and tells both leaves where it is by BGP; a card, a cable or a leaf that dies costs what BFD takes to notice, a third of
-# a second. The node does that (selvage node --underlay FILE); what it reads is in the lab's directory, h1.underlay.yaml.
+# A routed (layer 3) underlay, as in a rack with two leaf switches. Each host has its address on its loopback interface
+# rather than on a NIC, and advertises it to both leaves over BGP. BFD detects a failed NIC, link or leaf in about 0.3
+# s. The node sets this up (selvage node --underlay FILE). For an example file, see h1.underlay.yaml in the lab's
+# directory.
 #
 #   selvage bgp status                                     sessions with both leaves
-#   selvage lab exec h1 -- ip route                        two ways to each other host
-#   selvage lab exec h1 -- ip link set eth1 down           a card of h1 dies
-#   selvage lab exec leaf1 -- ip link set h2 down          a cable dies
-# It needs Debian's packages bird2 (for hosts) and frr (which plays the leaves).
+#   selvage lab exec h1 -- ip route                        two paths to every other host
+#   selvage lab exec h1 -- ip link set eth1 down           fail a NIC on h1
+#   selvage lab exec leaf1 -- ip link set h2 down          fail a link at the switch
+# Requires the Debian packages bird2 (for the hosts) and frr (for the leaf switches).
 tunnel: vxlan
 tenants:
   acme:

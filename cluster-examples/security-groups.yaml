@@ -1,4 +1,4 @@
-# Who may talk to whom, told by groups: machines in a group get what its rules let in, and answers to what they sent.
+# Security groups: a workload receives only the traffic that its groups allow, and replies to its own connections.
 tunnel: vxlan
 
 tenants:

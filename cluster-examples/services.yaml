@@ -1,12 +1,13 @@
-# Service chaining: traffic of a server goes through a firewall of somebody else's that stands in line.
+# Service chaining: steer a server's traffic through an inline third-party firewall.
 #
-# `firewall` is any machine with two interfaces that passes frames between them: a Linux bridge with nftables, Suricata in
-# line, a vendor's appliance in transparent mode. In this lab it is a `wire`, a namespace whose two interfaces are bridged:
-# `selvage lab exec shop/firewall/inside -- nft ...` makes it a firewall, and tcpdump shows what passes.
+# `firewall` can be any workload that forwards frames between two interfaces: a Linux bridge with nftables, Suricata in
+# inline mode, or a vendor's appliance in transparent mode. In this lab it is a `wire`, a namespace whose two interfaces
+# are bridged. Add rules with `selvage lab exec shop/firewall/inside -- nft ...`, and watch the traffic with tcpdump.
 #
-# All that www1 sends leaves for it by the port on the machine's side (`inside`) and comes back by the one on the network's
-# (`outside`); what www1 gets goes the other way round, with VLAN 10 so that the firewall can tell www1's traffic from
-# www2's, which goes there only where it is HTTP, and past it while it is down (`fail: open`).
+# Traffic from www1 enters the firewall through the workload-side port (`inside`) and returns through the network-side
+# port (`outside`). Traffic to www1 takes the reverse path. It is tagged with VLAN 10 so that the firewall can
+# distinguish it from www2's. For www2, only HTTP goes through the firewall, which is bypassed while it is down (`fail:
+# open`).
 tunnel: vxlan
 tenants:
   shop:

@@ -1,4 +1,4 @@
-# Two tenants with the same addresses on the same hosts, and a provider's router between them and the rest.
+# Two tenants with overlapping addresses on the same hosts, and a provider router that links them to a shared network.
 #   selvage lab up cluster-examples/two-tenants.yaml
 
 tunnel: gre
@@ -21,7 +21,7 @@ tenants:
         routes:
           - { to: 0.0.0.0/0, via: 100.64.0.1 }
 
-  globex:                          # the same addresses, another world
+  globex:                          # the same addresses, isolated from acme
     bridges:
       web:
         subnet: 10.0.1.0/24
@@ -29,12 +29,12 @@ tenants:
     routers:
       gw:
         links:
-          - { bridge: web }        # without an address: the first of the subnet
+          - { bridge: web }        # the address defaults to the first in the subnet
           - { router: provider/edge, address: 100.64.0.6/30, peer: 100.64.0.5/30 }
         routes:
           - { to: 0.0.0.0/0, via: 100.64.0.5 }
 
-  provider:                        # what the tenants share
+  provider:                        # shared by the tenants
     bridges:
       services:
         subnet: 198.51.100.0/24
@@ -44,9 +44,9 @@ tenants:
         links:
           - { bridge: services, address: 198.51.100.1/24 }
         routes:
-          - { to: 10.0.2.0/24, via: 100.64.0.2 }      # acme's databases may be reached from here,
-          - { to: 10.66.0.0/16, type: reject }        # this is refused aloud,
-          - { to: 10.67.0.0/16, type: blackhole }     # and this in silence
+          - { to: 10.0.2.0/24, via: 100.64.0.2 }      # acme's databases are reachable from here
+          - { to: 10.66.0.0/16, type: reject }        # dropped with an ICMP error
+          - { to: 10.67.0.0/16, type: blackhole }     # dropped silently
 
 lab:
   hosts: [h1, h2, h3]
@@ -62,11 +62,11 @@ lab:
     - acme/web/vm1 reaches acme/db/sql                       # across a router
     - acme/web/vm1 reaches acme/db/sql tcp 5432
     - globex/web/vm1 reaches globex/web/vm2 tcp 80           # the same addresses, the other tenant
-    - acme/web/vm1 reaches 10.0.1.1                          # routers answer
-    - acme/db/sql reaches provider/services/mirror           # three routers: acme/gw, provider/edge
+    - acme/web/vm1 reaches 10.0.1.1                          # routers reply to ping
+    - acme/db/sql reaches provider/services/mirror           # two routers: acme/gw, provider/edge
     - provider/services/mirror reaches acme/db/sql tcp 5432
     - acme/db/sql reaches 100.64.0.5
-    - globex/web/vm1 cannot reach acme/db/sql                # provider/edge has no way back to globex
+    - globex/web/vm1 cannot reach acme/db/sql                # provider/edge has no return route to globex
     - acme/web/vm1 cannot reach 10.66.0.1
     - acme/web/vm1 cannot reach 10.67.0.1
     - acme/web/vm1 cannot reach 203.0.113.1

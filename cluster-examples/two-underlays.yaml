@@ -1,10 +1,10 @@
-# Hosts with two network cards, on two switches that know nothing of each other: a tunnel zone each. Every pair of hosts has a
-# tunnel by either; flows are shared among those that work, and a card, a cable or a switch that dies costs what it takes to
-# notice, a third of a second.
+# Redundant underlays: each host has two NICs on independent switches, with one tunnel zone per switch. Every pair of
+# hosts has a tunnel in each zone, and flows are balanced across the working tunnels. Traffic fails over about 0.3 s
+# after a NIC, link or switch fails.
 #
-#   selvage tunnels                                   two ways to each host
-#   selvage lab exec h1 -- ip link set eth1 down      a card of h1 dies
-#   selvage lab partition --zone default h1 h2 h3     the first switch dies: nodes agree by the other one, too
+#   selvage tunnels                                   two paths to each host
+#   selvage lab exec h1 -- ip link set eth1 down      fail a NIC on h1
+#   selvage lab partition --zone default h1 h2 h3     fail the first switch: Raft traffic also fails over
 #   selvage lab heal
 tunnel: vxlan
 zones:

@@ -1,4 +1,4 @@
-# A bridge with VLANs: a firewall machine on a trunk, offices in VLANs of their own, a router between two of them.
+# A VLAN-aware bridge: a firewall VM on a trunk port, offices in separate VLANs, and a router between two VLANs.
 #   selvage lab up cluster-examples/vlan-trunk.yaml
 
 tunnel: gre
@@ -8,13 +8,13 @@ tenants:
     bridges:
       floor:
         ports:
-          firewall: { trunk: [10, 20] }       # tagged frames of two VLANs; untagged ones are a network of their own
-          sales: { vlan: 10 }                 # frames of VLAN 10, untagged on the wire
+          firewall: { trunk: [10, 20] }       # two tagged VLANs; untagged frames form a separate network
+          sales: { vlan: 10 }                 # access port in VLAN 10, untagged on the wire
           sales2: { vlan: 10 }
           lab: { vlan: 20 }
           guest: {}                           # the untagged network
         links:
-          - { bridge: annex, vlan: 20 }       # VLAN 20 goes on in a bridge that knows no VLANs
+          - { bridge: annex, vlan: 20 }       # extends VLAN 20 to a bridge without VLANs
       annex:
         ports: [bench]
     routers:
@@ -37,13 +37,13 @@ lab:
     campus/annex/bench: { host: h1, address: 10.20.0.22/24 }
   expect:
     - campus/floor/sales reaches campus/floor/sales2          # one VLAN, two hosts
-    - campus/floor/sales reaches 10.10.0.2                    # the firewall's leg in VLAN 10
+    - campus/floor/sales reaches 10.10.0.2                    # the firewall's interface in VLAN 10
     - campus/floor/lab reaches 10.20.0.2                      # and in VLAN 20
     - campus/floor/firewall reaches campus/floor/sales
     - campus/floor/firewall reaches campus/annex/bench        # through the linked bridge
     - campus/floor/guest reaches campus/floor/firewall        # untagged
     - campus/floor/lab reaches campus/annex/bench
-    - campus/floor/sales reaches 10.10.0.1                    # the router's leg
-    - campus/floor/sales reaches campus/annex/bench           # VLAN 10 to VLAN 20, by the router
+    - campus/floor/sales reaches 10.10.0.1                    # the router's interface
+    - campus/floor/sales reaches campus/annex/bench           # VLAN 10 to VLAN 20, through the router
     - campus/floor/guest cannot reach campus/floor/sales      # another VLAN
     - campus/floor/guest cannot reach 10.20.0.2

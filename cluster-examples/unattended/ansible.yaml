@@ -1,4 +1,4 @@
-# Creates a cluster from the inventory group "selvage", or adds the hosts that are missing. The first host is the founder.
+# Creates a cluster from the inventory group "selvage", or adds the hosts that are missing. The first host bootstraps it.
 #   ansible-playbook -i inventory ansible.yaml -e selvage_package=/path/to/selvage.deb
 # Optional host variables: selvage_name, selvage_address.
 - name: Set up a Selvage cluster
@@ -23,7 +23,7 @@
       ansible.builtin.apt:
         deb: /var/cache/selvage.deb
 
-    - name: Set up the founder
+    - name: Bootstrap the cluster
       when: inventory_hostname == founder
       block:
         - name: Create the cluster
@@ -73,7 +73,7 @@
     - name: Start the node
       ansible.builtin.systemd: { name: selvage, enabled: true, state: started }
 
-    - name: Wait until the founder sees the node
+    - name: Wait until the first node reports this node as up
       ansible.builtin.command: selvage get node {{ node_name | quote }} --json
       delegate_to: "{{ founder }}"
       register: node

@@ -1,30 +1,30 @@
 # See docs/kubernetes-operation.md.
 
-# Required: a URL that hosts reach without a Service, such as https://192.0.2.1:6443.
+# Required: a Kubernetes API URL that hosts can reach without a Service, such as https://192.0.2.1:6443.
 apiServer: ""
-# One network for each address family. They can't change after the installation.
+# One pod CIDR per address family. These can't be changed after installation.
 podNetworks: [10.244.0.0/16]
-# Default: those of the ServiceCIDR objects. Required before Kubernetes 1.33.
+# Default: the CIDRs of the ServiceCIDR objects. Required before Kubernetes 1.33.
 serviceNetworks: []
-# Destinations that hosts would refuse to pods, such as networks behind a second NIC.
+# Destinations to allow for pods that host egress blocks by default, such as networks behind a second NIC.
 reach: []
 
 loadBalancer:
   # Ranges (192.0.2.100-192.0.2.110) or networks.
   addresses: []
-  # With peers, hosts announce the addresses by BGP, otherwise by ARP and NDP.
+  # Hosts advertise the addresses over BGP if peers are set, and with ARP and NDP otherwise.
   bgp:
     as: null
-    # Such as {address: 192.0.2.254, as: 65000}.
+    # For example: {address: 192.0.2.254, as: 65000}.
     peers: []
 
-# Whether tunnels are encrypted, and the MTU between the hosts. null keeps the cluster's setting: at first false and 1500.
+# Tunnel encryption and the underlay MTU. null keeps the cluster's current setting (initially false and 1500).
 encrypt: null
 mtu: null
 # How long a rollback to the previous version stays possible, or "never" to finish upgrades by hand.
 finishUpgradeAfter: 24h
 
-# Default: localhost/selvage:VERSION, the name in the archive of `make image`.
+# Default: localhost/selvage:VERSION, the name of the image that `make image` builds.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

@@ -26,44 +26,45 @@ def _changed(new: JSON, old: JSON | None) -> JSON:
 def _limit(changed: JSON, **limits: int) -> None:
     for key, limit in limits.items():
         if len(changed.get(key, [])) > limit:
-            _refuse(f"Selvage takes up to {limit} {key}")
+            _refuse(f"Selvage supports at most {limit} {key}")
 
 
 def network(new: JSON, old: JSON | None) -> None:
     changed = _changed(new, old)
     if "segments" in changed:
-        _refuse("a network of Selvage has one segment")
+        _refuse("Selvage supports only one segment per network")
     if "mtu" in changed:
         room = cluster.facts().mtu or 9000
         if not 576 <= changed["mtu"] <= room:
-            _refuse(f"mtu is {changed['mtu']}, and Selvage carries 576 to {room}: set it, or path_mtu and physical_network_mtus of ml2")
+            _refuse(f"mtu is {changed['mtu']}, but Selvage supports 576 to {room}: "
+                    "set mtu, or [ml2] path_mtu and physical_network_mtus")
 
 
 def subnet(new: JSON, old: JSON | None) -> None:
     changed = _changed(new, old)
     _limit(changed, dns_nameservers=16, host_routes=16)
     if "gateway_ip" in changed and ipaddress.ip_address(str(new["gateway_ip"])) not in ipaddress.ip_network(str(new["cidr"])):
-        _refuse(f"Selvage needs the gateway within {new['cidr']}: route the block by a router of a manifest")
+        _refuse(f"Selvage needs the gateway within {new['cidr']}: route the block through a router in a manifest")
 
 
 def port(new: JSON, old: JSON | None) -> None:
     changed = _changed(new, old)
     _limit(changed, security_groups=8, allowed_address_pairs=64, fixed_ips=64)
     if "extra_dhcp_opts" in changed:
-        _refuse("Selvage has no DHCP options for single ports: leave extra_dhcp_opts out")
+        _refuse("Selvage does not support per-port DHCP options: omit extra_dhcp_opts")
 
 
 def group(new: JSON) -> None:
     if new.get("stateful") is False:
-        _refuse("the security groups of Selvage are stateful: leave stateful out")
+        _refuse("Selvage security groups are stateful: omit stateful")
 
 
 def rule(new: JSON) -> None:
     if new.get("remote_address_group_id"):
-        _refuse("Selvage has no address groups: make a rule for each network")
+        _refuse("Selvage does not support Neutron address groups: create a rule for each network")
     name = str(new.get("protocol") or 0).lower()
     number = int(name) if name.isdigit() else constants.IP_PROTOCOL_MAP.get(name)
     if name == "hopopt" or (number in _EXTENSION_HEADERS and new.get("ethertype") == constants.IPv6):
-        _refuse("rules of Selvage look behind the extension headers of IPv6: name the protocol that follows")
+        _refuse("Selvage rules skip IPv6 extension headers: specify the upper-layer protocol")
     if new.get("port_range_min") is not None and number and number not in _WITH_PORTS:
-        _refuse(f"Selvage matches no ports of protocol {name}: leave them out")
+        _refuse(f"Selvage cannot match ports for protocol {name}: omit the port range")

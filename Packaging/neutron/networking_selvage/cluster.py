@@ -13,15 +13,15 @@ from oslo_config import cfg, types
 JSON = dict[str, Any]
 
 cfg.CONF.register_opts([
-    cfg.ListOpt("nodes", default=[], help="ADDRESS:PORT of the API of some nodes."),
-    cfg.StrOpt("ca_file", help="The cluster's authorities.pem."),
-    cfg.StrOpt("access_key", secret=True, help="A key with the role operator."),
-    cfg.IntOpt("sync_interval", default=60, min=1, help="Seconds between comparisons of all resources."),
-    cfg.DictOpt("host_names", default={}, help="NOVA:SELVAGE for each host that has different names in the two."),
-    cfg.ListOpt("dns_servers", default=[], item_type=types.IPAddress(), help="Name servers of subnets that name none."),
-    cfg.URIOpt("metadata_url", schemes=["http", "https"], help="Nova's metadata service, as the hosts reach it."),
+    cfg.ListOpt("nodes", default=[], help="API endpoints (ADDRESS:PORT) of one or more Selvage nodes."),
+    cfg.StrOpt("ca_file", help="The cluster's CA certificates (authorities.pem)."),
+    cfg.StrOpt("access_key", secret=True, help="An access key with the operator role."),
+    cfg.IntOpt("sync_interval", default=60, min=1, help="Seconds between full synchronizations of all resources."),
+    cfg.DictOpt("host_names", default={}, help="NOVA:SELVAGE for each host whose Nova and Selvage names differ."),
+    cfg.ListOpt("dns_servers", default=[], item_type=types.IPAddress(), help="Default DNS servers for subnets."),
+    cfg.URIOpt("metadata_url", schemes=["http", "https"], help="Nova's metadata URL, reachable from all hosts."),
     cfg.StrOpt("metadata_secret", secret=True, help="Nova's metadata_proxy_shared_secret."),
-    cfg.StrOpt("metadata_ca_file", help="The authority of that service's certificate, for https."),
+    cfg.StrOpt("metadata_ca_file", help="CA certificate of the metadata service, for https."),
 ], "selvage")
 options = cfg.CONF.selvage
 _failures: collections.Counter[str] = collections.Counter()
@@ -53,14 +53,14 @@ def _nova() -> JSON:
     _require("metadata_secret")
     url = urllib.parse.urlsplit(options.metadata_url)
     if url.path.strip("/"):
-        raise cfg.Error("[selvage] metadata_url has a path: write http://HOST:PORT")
+        raise cfg.Error("[selvage] metadata_url must not have a path: use http://HOST:PORT")
     nova = {"host": url.hostname, "port": url.port or 80, "secret": options.metadata_secret}
     if url.scheme == "http":
         return nova
     _require("metadata_ca_file")
     authorities = pathlib.Path(options.metadata_ca_file).read_text()
     if len(authorities) > 16384:
-        raise cfg.Error("[selvage] metadata_ca_file has over 16 KiB: name a file with only the service's authority")
+        raise cfg.Error("[selvage] metadata_ca_file is larger than 16 KiB: include only the metadata service's CA")
     return nova | {"port": url.port or 443, "authorities": authorities}
 
 

@@ -43,7 +43,8 @@ class MechanismDriver(api.MechanismDriver):
             return
         hosts = cluster.facts().hosts
         if hosts is not None and not cluster.is_among(context.host, hosts):
-            LOG.error("Host %s has no node of Selvage: let it join, or name its node in [selvage] host_names", context.host)
+            LOG.error("Host %s has no Selvage node: join it to the cluster, or map it in [selvage] host_names",
+                      context.host)
             return
         for segment in context.segments_to_bind[:1]:
             context.set_binding(segment[api.ID], "midonet", {portbindings.CAP_PORT_FILTER: True})

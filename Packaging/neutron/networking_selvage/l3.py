@@ -24,7 +24,7 @@ class RouterPlugin(base.ServicePluginBase, extraroute_db.ExtraRoute_dbonly_mixin
         return constants.L3
 
     def get_plugin_description(self):
-        return "Distributed routers and floating addresses of Selvage"
+        return "Selvage distributed routers and floating IPs"
 
     def _changed(self, resource, event, trigger, payload):
         mirror.copy(("routers" if resource == resources.ROUTER else "floatingips", {"id": payload.resource_id}))

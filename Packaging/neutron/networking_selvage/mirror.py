@@ -61,7 +61,7 @@ def copy(*scopes: Scope) -> dict[str, str]:
     try:
         return settle(*scopes)
     except cluster.Unreachable as error:
-        LOG.error("Selvage can't be updated, and stays behind until this is mended: %s", error)
+        LOG.error("Selvage can't be updated and is out of sync until this is fixed: %s", error)
         return {}
 
 

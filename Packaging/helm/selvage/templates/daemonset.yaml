@@ -51,7 +51,7 @@ spec:
           securityContext: { privileged: true, readOnlyRootFilesystem: true }
           resources: {{ toJson .Values.resources }}
           terminationMessagePolicy: FallbackToLogsOnError
-          # There is no liveness probe: the first process ends the container if the node is stuck.
+          # There is no liveness probe: the container's init process exits if the node is stuck.
           readinessProbe:
             exec: { command: [test, -e, /run/ready] }
             periodSeconds: 5

@@ -15,7 +15,7 @@ export class Failure extends Error {
 
     /** @param {unknown} error */
     static of(error) {
-        return error instanceof Failure ? error : new Failure({ detail: "The node doesn't answer." });
+        return error instanceof Failure ? error : new Failure({ detail: "The node is not responding." });
     }
 }
 

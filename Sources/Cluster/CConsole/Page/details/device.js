@@ -52,7 +52,7 @@ function routeTable({ items, count }) {
         { to, from, via, port, origin },
     ) => [[to, from && small(`from ${from}`)], via.join(", ") || port, origin]);
     return [
-        table(["To", "By", "Origin"], rows, "No routes."),
+        table(["To", "Via", "Origin"], rows, "No routes."),
         count > rows.length && hint(`and ${number(count - rows.length)} more`),
     ];
 }
@@ -64,11 +64,11 @@ export function routerSummary({ name, floating }) {
         loaded(live("routes", { device: name }, 5), routeTable),
         command("get", "routes", name),
         publishedPorts(name),
-        pools && pools.count > 0 && section("Virtual addresses", virtuals(pools)),
+        pools && pools.count > 0 && section("VIPs", virtuals(pools)),
         floating &&
         section(
-            "Floating addresses",
-            table(["Address", "Machine"], floating.map(({ address, target }) => [address, target])),
+            "Floating IPs",
+            table(["Address", "Workload"], floating.map(({ address, target }) => [address, target])),
         ),
         section("Ports", ports(name)),
     ];

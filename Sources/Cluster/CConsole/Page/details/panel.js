@@ -69,7 +69,7 @@ export function details(kind, name) {
         tabs(all.map(([tab]) => [tab, varied({ tab }), tab === current])),
         loaded(
             live(`${kind}s/${name}`, { stale: true }),
-            (object) => [object.origin && hint(`Made for ${object.origin}`), show(object, kind)],
+            (object) => [object.origin && hint(`Created for ${object.origin}`), show(object, kind)],
         ),
     ];
 }

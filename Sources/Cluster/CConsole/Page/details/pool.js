@@ -28,12 +28,12 @@ function row(pool, { member, workload, selector, views }) {
             members.splice(members.indexOf(entry), 1);
         }
         await change("pools", pool, { members });
-        return `${nameOf(member)} gets ${isInUse ? "no new connections" : "connections again"}.`;
+        return `${nameOf(member)} receives ${isInUse ? "no new connections" : "connections again"}.`;
     }
     const worst = views.find((view) => view.health === "down") ?? views.find((view) => view.health === "up");
     const sign = isInUse
         ? state(worst?.health ?? "not checked")
-        : state("disabled", member.state === "drain" ? "draining" : "switched off");
+        : state("disabled", member.state === "drain" ? "draining" : "disabled");
     const connections = counted(views.reduce((sum, view) => sum + view.connections, 0), "connection");
     const words = h(
         "div",
@@ -43,13 +43,13 @@ function row(pool, { member, workload, selector, views }) {
         sign,
         small(`weight ${member.weight} · ${connections}`),
         workload && small(workload),
-        worst?.reason && small(`check: ${worst.reason}`),
+        worst?.reason && small(`health check: ${worst.reason}`),
     );
     return h(
         "li.spread",
         { key: nameOf(member) },
         words,
-        !pool.origin && action(isInUse ? "Drain" : "Use again", toggle),
+        !pool.origin && action(isInUse ? "Drain" : "Enable", toggle),
     );
 }
 

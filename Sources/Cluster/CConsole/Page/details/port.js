@@ -12,7 +12,7 @@ import { objectLink, ruleLink } from "../parts/links.js";
 import { groupsOf } from "./rules.js";
 
 /** @type {Partial<Record<string, string>>} */
-const MEANINGS = { unbound: "unbound: no machine is connected", disabled: "disabled: all its packets are dropped" };
+const MEANINGS = { unbound: "unbound: no workload is connected", disabled: "disabled: all its packets are dropped" };
 
 /** @param {Stored} port */
 function buttons(port) {
@@ -35,7 +35,7 @@ function buttons(port) {
 function countRow({ direction, reason, rule, amount }) {
     const fate = reason
         ? [
-            state("dropped", `dropped on the way ${direction === "sent" ? "out" : "in"}`),
+            state("dropped", `dropped ${direction === "sent" ? "outbound" : "inbound"}`),
             small(rule ? ruleLink(rule) : reason),
         ]
         : direction;
@@ -81,7 +81,7 @@ export function portConnections(port) {
             table(
                 ["Connection", "State"],
                 connections.map((one) => [one.connection, one.state]),
-                "None that a group, rule or NAT tracks.",
+                "No connections are tracked by a security group, rule or NAT.",
             ),
     );
     return section("Connections", list);

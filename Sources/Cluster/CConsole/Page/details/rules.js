@@ -50,13 +50,13 @@ function packets(hits) {
  */
 function groupRules(group, hits) {
     return /** @type {const} */ (["in", "out"]).map((side) => {
-        if (side === "out" && !group.out) return hint("It lets out everything. Answers always pass.");
+        if (side === "out" && !group.out) return hint("All outbound traffic is allowed. Replies are always allowed.");
         const own = rows(group[side] ?? [], hits.filter((hit) => parseSecurityRule(hit).allows === side));
         const rest = [
-            [state("dropped", "what no group allows is dropped"), small("rule rest")],
+            [state("dropped", "traffic that no group allows is dropped"), small("rule rest")],
             packets(hits.filter((hit) => parseSecurityRule(hit).denies === side)),
         ];
-        return table([`Lets ${side}`, "Hits"], [...own, rest]);
+        return table([`Allowed ${side}bound`, "Hits"], [...own, rest]);
     });
 }
 
@@ -65,7 +65,7 @@ function groupRules(group, hits) {
  * @param {RuleCount[]} hits
  */
 function orderedRules({ name, rules, nat }, hits) {
-    return table(["In this order", "Hits"], rows(rules ?? nat ?? [], hits, tenantOf(name)), "No rules.");
+    return table(["Rules, in order", "Hits"], rows(rules ?? nat ?? [], hits, tenantOf(name)), "No rules.");
 }
 
 /**

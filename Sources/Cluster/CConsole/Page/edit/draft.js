@@ -109,8 +109,8 @@ export class Draft {
         if (!line) return this.send({ dryRun: true });
         const problem = {
             object: `manifest:${line}:1`,
-            reason: "you both changed these lines",
-            remedy: "keep the right ones, and delete the three markers",
+            reason: "your edit conflicts with another change to these lines",
+            remedy: "keep the lines you want, and delete the three conflict markers",
         };
         throw new Failure({ status: 422, detail: problem.reason, problems: [problem] });
     }

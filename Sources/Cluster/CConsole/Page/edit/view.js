@@ -33,7 +33,7 @@ addEventListener("beforeunload", (event) => {
 });
 
 function example(tenant = "my-team") {
-    const outside = isOperator() ? "outside: hosts" : "# ask an operator for it";
+    const outside = isOperator() ? "outside: hosts" : "# ask an operator to enable it";
     return `tenants:
   ${tenant}:
     bridges:
@@ -44,7 +44,7 @@ function example(tenant = "my-team") {
     routers:
       gw:
         links: [{ bridge: web }]
-        # The way to the Internet:
+        # Internet access:
         ${outside}
 `;
 }
@@ -75,7 +75,7 @@ function conflict(draft) {
         callout(
             "warn",
             h("strong", {}, `${draft.tenant} was changed while you edited it`),
-            last && small(`last by ${last.who}`),
+            last && small(`last changed by ${last.who}`),
         ),
         h(
             "pre",
@@ -96,7 +96,7 @@ function review(draft, finish) {
     if (draft.theirs) return conflict(draft);
     if (failure) return failure.problems.length ? failure.problems.map(located).map(mistakeNote) : explanation(failure);
     if (!draft.isChanged) {
-        return hint("Change the text. Before you apply it, you see here which connections that opens and closes.");
+        return hint("Edit the manifest to preview which connections the change opens and closes.");
     }
     if (!plan) return h("p.hint.loading", {}, "Checking…");
     if (!plan.items.length) return hint("This changes nothing.");
@@ -111,7 +111,7 @@ function review(draft, finish) {
         if (!draft.tenant) {
             go(address("map", { tenant: tenantOf(items.find(({ name }) => name.includes("/"))?.name ?? "") }));
         }
-        return `Applied as revision ${revision}. History can undo it.`;
+        return `Applied as revision ${revision}. You can undo it in History.`;
     }
     return [effects(plan), h("div.buttons", {}, action(label, apply, true))];
 }
@@ -135,7 +135,7 @@ function workbench(tenant) {
         h(
             "section",
             {},
-            h("div.spread", {}, h("h2.title", {}, tenant ? `Manifest of ${tenant}` : "A new tenant"), restart),
+            h("div.spread", {}, h("h2.title", {}, tenant ? `Manifest of ${tenant}` : "New tenant"), restart),
             editor(draft.text, marked, draft.isApplying, (text) => draft.edit(text)),
             tenant ? command("export", "--tenant", tenant) : command("apply", "FILE"),
         ),
@@ -154,7 +154,7 @@ export function edit() {
         if (!items.length) return workbench();
         const links = items.map(({ name }) => h("a.button", { href: address("edit", { tenant: name }) }, name));
         return section(
-            "Whose networks do you want to change?",
+            "Choose a tenant to edit",
             h("div.buttons", {}, links, h("a.button.primary", { href: address("edit", { new: true }) }, "New tenant")),
         );
     });

@@ -36,7 +36,7 @@ function outcome(inputs, plan, { edits, ifNothingOpens, onApplied }) {
             .finally(() => inputs.applying = undefined);
         closeDialog();
         onApplied?.();
-        return `Applied as revision ${revision}. History can undo it.`;
+        return `Applied as revision ${revision}. You can undo it in History.`;
     }
     const { impact } = plan;
     const opensNothing = impact?.opens.length === 0 && !impact.gaps.length;

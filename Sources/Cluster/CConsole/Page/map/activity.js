@@ -30,7 +30,9 @@ export function liveActivity() {
  * @param {{bytes: number, drops: number}} sum
  */
 export function activityMark(kind, { bytes, drops } = { bytes: 0, drops: 0 }) {
-    if (kind === "bridge") return bytes > 0 && h("span.activity", { title: "in five minutes" }, scaled(bytes, "B"));
-    const title = `${counted(drops, "packet")} dropped in five minutes`;
+    if (kind === "bridge") {
+        return bytes > 0 && h("span.activity", { title: "in the last five minutes" }, scaled(bytes, "B"));
+    }
+    const title = `${counted(drops, "packet")} dropped in the last five minutes`;
     return drops > 0 && h("span.activity.drops", { title }, `✕ ${scaled(drops, "").trim()}`);
 }

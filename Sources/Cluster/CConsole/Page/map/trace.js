@@ -40,7 +40,7 @@ function arrival(journey) {
     const translations = summary.length
         ? decisions(journey)
         : steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, `NAT: ${text}`));
-    if (last.endsWith("%outside")) return callout("good", h("strong", {}, "Leaves by its host"), translations);
+    if (last.endsWith("%outside")) return callout("good", h("strong", {}, "Leaves through host egress"), translations);
     const leaves = steps.some(([stage, name]) => stage === "router" && name === deviceOf(last));
     const status = live("port-status", { port: last }, 3).value;
     const isAddress = /^[\d.]+$|:/.test(to);
@@ -52,29 +52,29 @@ function arrival(journey) {
     ].filter(Boolean);
     return callout(
         doubts.length ? "warn" : "good",
-        h("strong", {}, leaves ? "Leaves by " : "Arrives at ", portLink(journey, last)),
+        h("strong", {}, leaves ? "Leaves through " : "Arrives at ", portLink(journey, last)),
         doubts.map((doubt) => h("p", {}, doubt)),
         translations,
         steps[0][0] !== "host" && small(
-            "This is a new connection's first packet, by today's rules. The sender's ",
-            h("a", { href: varied({ kind: "port", name: ports[0], tab: "Reach" }) }, "reach"),
-            " counts the answer too.",
+            "This traces the first packet of a new connection under the current rules. The sender's ",
+            h("a", { href: varied({ kind: "port", name: ports[0], tab: "Reach" }) }, "Reach tab"),
+            " also checks the reply.",
         ),
     );
 }
 
 /** @param {import("../core/released.js").Verdict} verdict */
 function plainly({ kind, detail, cause }) {
-    if (kind === "flooded") return "The bridge doesn't know that address, and tries all its ports";
-    if (kind === "awaiting-neighbor") return `It passes the router if ${detail} answers a request for its MAC`;
-    return cause === "no-receiver" ? "no machine of the bridge has that address" : detail;
+    if (kind === "flooded") return "The bridge doesn't know that address and floods the packet to all its ports";
+    if (kind === "awaiting-neighbor") return `The router forwards the packet if ${detail} replies to ARP or NDP`;
+    return cause === "no-receiver" ? "no workload on the bridge has that address" : detail;
 }
 
 /** @param {import("./journey.js").Journey} journey */
 function outcome(journey) {
     const { verdict, stop, rule } = journey;
     if (verdict.kind === "forwarded") return arrival(journey);
-    if (verdict.kind === "answered") return callout("good", h("strong", {}, "The network answers it by itself"));
+    if (verdict.kind === "answered") return callout("good", h("strong", {}, "Selvage itself replies to the packet"));
     if (!stop) return callout("warn", h("strong", {}, plainly(verdict)));
     const holder = rule && parseRuleName(rule).name;
     const isGenerated = holder && journey.steps.some(([, name], place) => name === holder && journey.origins[place]);
@@ -122,7 +122,7 @@ export function tracePanel() {
                 pattern: SERVICE,
                 title: "ping, or tcp or udp and a port",
             }),
-            field("Sender's address", { name: "source", value: source, placeholder: "optional" }),
+            field("Source address", { name: "source", value: source, placeholder: "optional" }),
             h(
                 "div.buttons",
                 {},
@@ -135,7 +135,7 @@ export function tracePanel() {
             { role: "status" },
             reading
                 ? loaded(reading, story)
-                : hint("Its path lights up on the map. Nothing is sent. Click anything on the map to see more of it."),
+                : hint("The map highlights the path. No packet is sent. Click an object on the map for details."),
         ),
     ];
 }

@@ -111,5 +111,5 @@ export function loaded({ value, failure }, show) {
 /** @param {string[]} hosts */
 export function silence(hosts) {
     return hosts.length > 0 &&
-        hint(state("unknown", `No answer from ${hosts.join(", ")}: packets from there are missing.`));
+        hint(state("unknown", `No response from ${hosts.join(", ")}: the traffic data is incomplete.`));
 }

@@ -22,7 +22,7 @@ export function captureButton(chosenPort) {
         URL.revokeObjectURL(link.href);
         const silent = headers.get("Selvage-Silent");
         return `Saved ${link.download} for Wireshark, ${scaled(content.byteLength, "B")}${
-            silent ? `, without ${silent}` : ""
+            silent ? `, without packets from ${silent}` : ""
         }.`;
     });
 }

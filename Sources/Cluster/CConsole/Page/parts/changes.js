@@ -20,17 +20,17 @@ function undoPlan(revision) {
     async function undo() {
         await commit(reading.value, async (query) => (await request("POST", path, query)).json());
         close();
-        return `Revision ${revision} is taken back.`;
+        return `Revision ${revision} was undone.`;
     }
     return h(
         "div.card.stack",
         {},
-        h("strong", {}, `If you take back all of revision ${revision}`),
+        h("strong", {}, `Effects of undoing all of revision ${revision}`),
         loaded(reading, effects),
         h(
             "div.buttons",
             {},
-            reading.value && action(force ? "Take it back anyway" : "Take it back", undo, true),
+            reading.value && action(force ? "Undo anyway" : "Undo revision", undo, true),
             button("Cancel", close),
         ),
         command("undo", String(revision)),
@@ -41,11 +41,11 @@ function undoPlan(revision) {
 function trial({ revision, confirmSeconds }) {
     async function confirm() {
         await request("POST", `history/${revision}/confirm`);
-        return `Revision ${revision} stays.`;
+        return `Revision ${revision} is confirmed.`;
     }
     return callout(
         "warn",
-        `It takes itself back after ${confirmSeconds} s, unless it is confirmed. `,
+        `This change is rolled back after ${confirmSeconds} s unless it is confirmed. `,
         action("Confirm", confirm),
     );
 }

@@ -34,7 +34,7 @@ export function dismissNotice() {
 export function notice() {
     if (!(outcome instanceof Failure)) return h("div.notice", { role: "status" }, outcome && callout("good", outcome));
     const doubt = outcome.type === "no-node" &&
-        callout("warn", "If that was a change, it may have been made: see History.");
+        callout("warn", "If you submitted a change, it may have been applied: check History.");
     return h("div.notice", { role: "status" }, explanation(outcome), doubt, button("Dismiss", dismissNotice));
 }
 

@@ -16,7 +16,7 @@ function party({ kind, names, count, addresses, origins }) {
     const shown = names.slice(0, MOST_NAMES).map((name) => objectLink(kind === "ports" ? "port" : kind, name));
     const moreAddresses = addresses.length > MOST_NAMES ? `, ${addresses.length - MOST_NAMES} more` : "";
     return [
-        kind !== "ports" && (kind === "outside" && count ? "outside by " : `${kind} `),
+        kind !== "ports" && (kind === "outside" && count ? "outside via " : `${kind} `),
         commas(shown),
         count > shown.length && ` and ${number(count - shown.length)} more`,
         addresses.length > 0 &&
@@ -33,9 +33,9 @@ function row({ from, to, services, family, sourcePort, rules, connections }) {
     return h(
         "li",
         {},
-        h("strong", {}, services.join(", "), family && ` by ${family}`, sourcePort && ` from port ${sourcePort}`),
+        h("strong", {}, services.join(", "), family && ` over ${family}`, sourcePort && ` from port ${sourcePort}`),
         h("p", {}, party(from), " → ", party(to)),
-        small(rules.length ? commas(rules.map(ruleLink)) : "no rule is against it"),
+        small(rules.length ? commas(rules.map(ruleLink)) : "no rule blocks it"),
         connections ? small(`In use by ${counted(connections, "connection")}`) : undefined,
     );
 }

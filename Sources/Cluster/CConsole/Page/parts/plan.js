@@ -86,7 +86,7 @@ export function effects(plan) {
         breaches?.map(({ expectation, evidence, isCertain }) =>
             callout(
                 isCertain ? "bad" : "warn",
-                `${isCertain ? "Breaks" : "Can't decide"} the expectation “${expectation}”`,
+                `${isCertain ? "Breaks" : "Can't verify"} the expectation “${expectation}”`,
                 small(evidence),
             )
         ),

@@ -26,7 +26,7 @@ export function publishedPorts(device) {
     const { items, count } = live("published", { device }).value ?? { items: [], count: 0 };
     return count > 0 && section(
         "Published ports",
-        table(["Port", "On", "To"], items.slice(0, MOST_ROWS).map(row)),
+        table(["Port", "Published on", "Target"], items.slice(0, MOST_ROWS).map(row)),
         count > MOST_ROWS && hint(`and ${number(count - MOST_ROWS)} more`),
     );
 }

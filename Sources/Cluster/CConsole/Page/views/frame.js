@@ -52,13 +52,13 @@ function banner({ hasLeader }) {
         const culprit = location.protocol === "https:" ? "the node" : "the node, or from selvage console,";
         return callout(
             "bad",
-            `No answer from ${culprit} since ${
+            `No response from ${culprit} since ${
                 time(session.lostAt)
-            }. You see the state of then. The page keeps trying.`,
+            }. Showing the last known state while reconnecting.`,
         );
     }
     return !hasLeader &&
-        callout("warn", "The node has no leader. What you see may be stale, and changes are refused. Packets go on.");
+        callout("warn", "The node has no leader. Data may be stale, and changes are refused. Forwarding continues.");
 }
 
 /** @param {KeyboardEvent} event */

@@ -72,7 +72,7 @@ function membersColumn({ items, count }) {
 function groupTable(items, workloads) {
     return [
         items.length === MOST_GROUPS &&
-        callout("warn", `The table ends at ${number(MOST_GROUPS)} groups. Choose a tenant.`),
+        callout("warn", `The table shows only the first ${number(MOST_GROUPS)} groups. Choose a tenant.`),
         listing("security group", items, [
             { title: "Group", values: ({ name }) => [name], show: ({ name }) => objectLink("security-group", name) },
             membersColumn(workloads),

@@ -24,8 +24,8 @@ export function history() {
     return h(
         "section",
         {},
-        tabs([["By people and programs", address("history"), !all], [
-            "Automatic ones too",
+        tabs([["User and API changes", address("history"), !all], [
+            "Include automatic changes",
             address("history", { all: true }),
             Boolean(all),
         ]]),

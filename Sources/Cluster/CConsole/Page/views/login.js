@@ -23,7 +23,7 @@ function keyForm() {
     });
     return [
         form(submit, input, h("button.primary", {}, "Log in")),
-        hint("An operator makes a key on any host:"),
+        hint("An operator can create an access key on any host:"),
         command("cluster keys create NAME --role viewer".split(" ")),
     ];
 }
@@ -31,7 +31,7 @@ function keyForm() {
 export function login() {
     if (currentKey() && !session.lostAt) return h("main.login", {}, h("p.hint.loading", {}, "Loading…"));
     const problem = session.lostAt
-        ? "The node doesn't answer."
+        ? "The node is not responding."
         : session.refusal && `Not logged in: ${session.refusal}.`;
     return h(
         "main.login.stack",
@@ -41,6 +41,6 @@ export function login() {
         // Only `selvage console` serves without TLS.
         location.protocol === "https:"
             ? keyForm()
-            : [hint("Open the whole address that this command prints:"), command("console")],
+            : [hint("Open the full URL that this command prints:"), command("console")],
     );
 }

@@ -21,7 +21,7 @@ function problem({ cause, remedy, hosts, port, isWarning }) {
     return callout(
         isWarning ? "warn" : "bad",
         h("strong", {}, isWarning && "Warning: ", cause),
-        remedy && h("p", {}, `To mend it: ${remedy}`),
+        remedy && h("p", {}, `To fix it: ${remedy}`),
         origin,
     );
 }
@@ -61,7 +61,7 @@ function inventory({ devices, count }) {
 
 /** @param {HostRow} host */
 function tunnels({ tunnels, encryptedTunnels, unreached }) {
-    if (unreached.length) return state("down", `no answer from ${unreached.join(", ")}`);
+    if (unreached.length) return state("down", `no response from ${unreached.join(", ")}`);
     return tunnels ? state("up", `${tunnels} up, ${encryptedTunnels || "not"} encrypted`) : "none";
 }
 
@@ -75,7 +75,7 @@ function hosts({ nodes, leader, failureTolerance }, answers) {
         const details = host ? [tunnels(host), number(host.ports), host.datapath] : ["?", "?", "?"];
         return [
             node.name,
-            host ? state("up") : state("down", "no answer"),
+            host ? state("up") : state("down", "not responding"),
             node.isLeader ? "leader" : node.role,
             ...details,
             node.version,
@@ -86,7 +86,7 @@ function hosts({ nodes, leader, failureTolerance }, answers) {
         : "Changes stop if a voter fails.";
     return [
         hint(leader ? `The cluster has a quorum. ${reserve}` : state("down", "No quorum: changes are refused.")),
-        table(["Host", "Node", "Role", "Tunnels", "Ports", "Engine", "Version"], rows),
+        table(["Host", "Node", "Role", "Tunnels", "Ports", "Datapath", "Version"], rows),
     ];
 }
 

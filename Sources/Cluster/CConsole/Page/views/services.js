@@ -46,7 +46,7 @@ function serviceTable({ items, count }) {
     const hasOrigins = items.some(({ origin }) => origin);
     return [
         count > items.length &&
-        callout("warn", `The table has the first ${number(items.length)} of ${number(count)} VIPs.`),
+        callout("warn", `The table shows the first ${number(items.length)} of ${number(count)} VIPs.`),
         listing("VIP", items, COLUMNS.filter(({ title }) => hasOrigins || title !== "Namespace")),
     ];
 }

@@ -15,7 +15,7 @@ export function themeButton() {
     return h("button.theme", {
         type: "button",
         onclick: toggle,
-        "aria-label": "Light or dark",
-        title: "Light or dark",
+        "aria-label": "Toggle light or dark theme",
+        title: "Toggle light or dark theme",
     });
 }

@@ -15,7 +15,7 @@ import { portField } from "../parts/ports.js";
 import { isOutside, probeOf } from "../parts/probe.js";
 
 const MOST_ROWS = 100;
-const NOTHING = "Nothing in the last five minutes. Packets appear here when a machine sends some.";
+const NOTHING = "No traffic in the last five minutes. Packets appear here when a workload sends them.";
 
 /**
  * The list that stands still, and the address that it belongs to.
@@ -46,7 +46,7 @@ function row({ what, first, last, amount }) {
         [time(first), last - first >= 1000 && small(`until ${time(last)}`)],
         end(what.from, what.fromOrigin, what.source),
         end(what.to, what.toOrigin, what.vipOrigin ? `via ${what.vipOrigin}` : what.destination),
-        what.isSummary ? "many kinds" : [what.protocol, what.port].join(" "),
+        what.isSummary ? "various" : [what.protocol, what.port].join(" "),
         number(amount.packets),
         [
             h("div.verdict", {}, state(what.verdict), traceLink(what), allowObserved(what)),
@@ -74,9 +74,9 @@ function list({ items, leftOut, silent }) {
         silence(silent),
         route().query.show === "top"
             ? table(["From", "To", "Bytes", "Packets", "Verdict"], items.slice(0, MOST_ROWS).map(talker), NOTHING)
-            : table(["Seen", "From", "To", "What", "Packets", "Verdict"], recent.map(row), NOTHING),
-        items.length > MOST_ROWS && hint(`${number(items.length - MOST_ROWS)} more lines: narrow the filter.`),
-        leftOut > 0 && hint(`${counted(leftOut, "packet")} of a flood are only counted.`),
+            : table(["Seen", "From", "To", "Service", "Packets", "Verdict"], recent.map(row), NOTHING),
+        items.length > MOST_ROWS && hint(`${number(items.length - MOST_ROWS)} more rows: narrow the filter.`),
+        leftOut > 0 && hint(`High traffic: ${counted(leftOut, "packet")} counted but not listed.`),
     ];
 }
 
@@ -87,7 +87,7 @@ function capture() {
         "Capture",
         form(
             submit,
-            portField("Port", { id: "capture", name: "port", placeholder: "machine" }),
+            portField("Port", { id: "capture", name: "port", placeholder: "workload" }),
             captureButton(() => input().value.trim()),
         ),
     );
@@ -113,7 +113,7 @@ export function traffic() {
                 (values) => go(varied(values)),
                 input,
                 h("button", {}, "Show"),
-                button(paused ? "Go on" : "Pause", togglePause),
+                button(paused ? "Resume" : "Pause", togglePause),
             ),
             tabs(choices.map(([label, value]) => [label, varied({ show: value }), show === value])),
             loaded(reading, list),

@@ -38,8 +38,8 @@ function workloadTable({ items, count }) {
     return [
         count > items.length && callout(
             "warn",
-            `The table has the first ${number(items.length)} of ${number(count)} workloads. `,
-            "Choose a tenant, or use the search in the header, which covers all.",
+            `The table shows the first ${number(items.length)} of ${number(count)} workloads. `,
+            "Choose a tenant, or use the search in the header, which covers all workloads.",
         ),
         listing("workload", items, COLUMNS.filter(({ title }) => hasOrigins || title !== "Namespace")),
     ];
