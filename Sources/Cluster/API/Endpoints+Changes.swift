@@ -29,7 +29,7 @@ struct ChangeEndpoints {
     private var transaction: Endpoint {
         Endpoint(
             method: .post, path: "/v1/transactions", id: "transact", tag: "changes",
-            summary: "Change several objects: all of them, or none.", access: .known,
+            summary: "Change several objects atomically.", access: .known,
             parameters: [.force, .wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.transaction),
             answers: [.init(status: 200, text: "Committed.", schema: Schemas.change)],
@@ -52,7 +52,7 @@ struct ChangeEndpoints {
                         draft.put(try call.object(key, from: value, &draft))
                     } else {
                         throw APIError.invalid(
-                            key.name, "there is nothing to put",
+                            key.name, "the put operation has no object",
                             "add \(key.kind.identifier): {...} beside kind, name and action")
                     }
                 }
@@ -73,20 +73,20 @@ struct ChangeEndpoints {
             summary: "Update tenants to match a manifest.", access: .known,
             parameters: [
                 .dryRun,
-                .query("dry-run", .boolean, "Another name of `dryRun`."),
+                .query("dry-run", .boolean, "Alias of `dryRun`."),
                 .confirm,
                 .query("merge", .boolean, "Add the manifest to the existing objects, and remove nothing."),
                 .query("allowDisconnect", .boolean, "Delete ports that are in use, even in a protected tenant."),
                 .query(
                     "base", .string(),
-                    "`Selvage-Base` of the export that was edited, or `new`: refuse if the tenant differs by now."),
+                    "`Selvage-Base` of the export that was edited, or `new`. Fails if the tenant has changed since."),
                 .query("keep", .boolean, "Keep devices and ports that the manifest omits."),
                 .query(
                     "lab", .boolean,
                     "For labs: apply the lab section, and delete tenants that the manifest omits."),
                 .query("file", .string(), "The manifest's name in errors."), .force, .wait, .waitSeconds,
             ], body: .init(type: "application/yaml", schema: .string()),
-            answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
+            answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [409, 422, 503]
         ) { [node] call in
             // Refuse viewers before parsing the manifest. A lab's manifest concerns all tenants.
@@ -177,7 +177,10 @@ struct ChangeEndpoints {
         notes += manifest.topology.warnings(of: tenants)
         if manifest.lab != nil {
             notes.append(
-                "the lab part is for selvage lab: its hosts and machines are ignored here; change a running lab with selvage lab apply"
+                """
+                the lab part is for selvage lab: its hosts and workloads are ignored here; change a running lab with \
+                selvage lab apply
+                """
             )
         }
         return (plan, notes.isEmpty || isLab ? nil : notes.joined(separator: "\n"))
@@ -205,7 +208,10 @@ struct ChangeEndpoints {
             else { continue }
             for (zone, address) in host.tunnelAddresses where old[zone] ?? address != address {
                 notes.append(
-                    "this moves the tunnels of \(host.name) to \(address): its machines are cut off unless it has that address"
+                    """
+                    this moves the tunnels of \(host.name) to \(address): its workloads lose connectivity unless the \
+                    host has that address
+                    """
                 )
             }
         }
@@ -222,7 +228,7 @@ struct ChangeEndpoints {
                 .query(
                     "kind", .string(values: ObjectKind.editable.map(\.name)),
                     "With `name`: only the keys of one object, as `/v1/edits` sees them."),
-                .query("name", .string(), "The object. The response has its whole name in `Selvage-Name`."),
+                .query("name", .string(), "The object. The response has its full name in `Selvage-Name`."),
             ],
             answers: [.init(status: 200, text: "A manifest.", type: "application/yaml", schema: .any)],
             problems: [404, 503], effort: .long

@@ -95,9 +95,9 @@ struct ClusterEndpoints {
     private var authorities: Endpoint {
         Endpoint(
             method: .get, path: "/v1/cluster/authorities", id: "authorities", tag: "cluster",
-            summary: "Certificate authorities of the cluster. Public: a token has the fingerprint to check them.",
+            summary: "The cluster's CA certificates. Public: verify them with the fingerprint in a join token.",
             access: .open,
-            answers: [.init(status: 200, text: "The authorities.", schema: Schemas.authorities)]
+            answers: [.init(status: 200, text: "The CA certificates.", schema: Schemas.authorities)]
         ) { [node] _ in
             let state = node.replica.state
             return try .json(
@@ -121,12 +121,12 @@ struct ClusterEndpoints {
             parameters: [
                 .query(
                     "days", .integer(0...90),
-                    "Time during which both authorities are valid. Default: 7, or 0 while a node runs version 0.2.")
+                    "Days during which both CAs are valid. Default: 7, or 0 while a node runs version 0.2.")
             ],
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in
             try await node.rotateAuthority(days: try call.number("days", 0...90), by: call.caller)
-            call.caller.audit("a rotation of the authority was started")
+            call.caller.audit("a CA rotation was started")
             return .empty
         }
     }
@@ -145,7 +145,7 @@ struct ClusterEndpoints {
     // MARK: - Members
 
     private static let force = Endpoint.Parameter.query(
-        "force", .boolean, "Proceed even if required nodes don't answer.")
+        "force", .boolean, "Proceed even if required nodes don't respond.")
 
     private var setRole: Endpoint {
         Endpoint(

@@ -24,7 +24,7 @@ struct CredentialEndpoints {
         Endpoint(
             method: .get, path: "/v1/cluster/clients", id: "list-clients", tag: "cluster",
             summary:
-                "Certificates of clients that haven't expired. Those from before version 0.4 only if they are revoked.",
+                "Unexpired client certificates. Those issued before version 0.4 are listed only if revoked.",
             access: .operator, parameters: [.stale],
             answers: [.init(status: 200, text: "Certificates.", schema: .array(Schemas.clientRecord))], problems: [503]
         ) { [node] call in
@@ -40,7 +40,7 @@ struct CredentialEndpoints {
     private var revokeClient: Endpoint {
         Endpoint(
             method: .post, path: "/v1/cluster/clients/revoke", id: "revoke-client", tag: "cluster",
-            summary: "Revoke the certificate of a client. It loses its rights at once, on open connections too.",
+            summary: "Revoke a client certificate. Takes effect immediately, even on open connections.",
             access: .operator, body: .init(type: "application/json", schema: Schemas.revocationRequest),
             answers: [.init(status: 200, text: "The revoked certificate.", schema: Schemas.clientRecord)],
             problems: [409, 422, 503]
@@ -84,14 +84,14 @@ struct CredentialEndpoints {
     private static func record(ofPEM pem: String, in state: ClusterState) throws(APIError) -> ClientRecord {
         guard let certificate = try? Certificate(pem: pem), let client = ClientIdentity(certificate) else {
             throw .invalid(
-                "certificate", "isn't the certificate of a client", "use the file NAME.crt; nodes are removed instead")
+                "certificate", "isn't a client certificate", "use the file NAME.crt; to revoke a node, remove it")
         }
         let signer = state.authorities.values.first {
             (try? Certificate(pem: $0.certificate))?.hasSigned(certificate) == true
         }
         guard let signer else {
             throw .invalid(
-                "certificate \(certificate.serial)", "wasn't signed by an authority of this cluster",
+                "certificate \(certificate.serial)", "wasn't signed by this cluster's CA",
                 "nothing to do here: this cluster refuses it already")
         }
         return ClientRecord(

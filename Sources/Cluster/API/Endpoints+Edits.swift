@@ -21,7 +21,7 @@ extension ChangeEndpoints {
             summary: "Create, change or rename objects, or add to and remove from their lists.", access: .known,
             parameters: [.dryRun, .confirm, .force, .wait, .waitSeconds],
             body: .init(type: "application/json", schema: .named("Edits", [list])),
-            answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
+            answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [404, 409, 422, 503], effort: .long
         ) { [node] call in
             try call.mayWrite(call.caller.tenant)
@@ -57,7 +57,7 @@ extension ChangeEndpoints {
 
     static func exportObject(_ call: Call, _ topology: Topology) throws -> Reply {
         guard let kind = call.query["kind"].flatMap(ObjectKind.named), let name = call.query["name"] else {
-            throw APIError.badRequest("kind and name go together")
+            throw APIError.badRequest("kind and name must be given together")
         }
         var found: (name: String, fields: Value) = ("", [:])
         _ = try call.editing(topology) { editor in

@@ -21,7 +21,7 @@ struct InterfaceEndpoints {
     private func place(_ call: Call) throws -> HostInterface {
         guard HostInterface.isValid(call.part("name")) else {
             throw APIError.invalid(
-                call.part("name"), "can't name a network interface", "use 1 to 15 characters without spaces")
+                call.part("name"), "isn't a valid interface name", "use 1 to 15 characters without spaces")
         }
         return HostInterface(host: node.name, interface: call.part("name"))
     }
@@ -30,7 +30,7 @@ struct InterfaceEndpoints {
         Endpoint(
             method: .get, path: "/v1/interfaces", id: "list-interfaces", tag: "interfaces",
             summary: "The interfaces of this host that have ports.", access: .operator, parameters: [.stale],
-            answers: [.init(status: 200, text: "In order of their ports.", schema: .array(Self.settings))],
+            answers: [.init(status: 200, text: "Sorted by port.", schema: .array(Self.settings))],
             problems: [503]
         ) { [node] call in
             let topology = try await node.state(for: call).topology
@@ -47,7 +47,7 @@ struct InterfaceEndpoints {
             summary: "Connect an interface to a port, or to a new port with free addresses.", access: .operator,
             parameters: [Self.name],
             body: .init(type: "application/json", schema: Form<InterfaceRequest>.record().schema),
-            answers: [.init(status: 200, text: "The settings for the machine.", schema: Self.settings)],
+            answers: [.init(status: 200, text: "The workload's network settings.", schema: Self.settings)],
             problems: [404, 409, 422, 503]
         ) { [node] call in
             let place = try place(call)
@@ -55,7 +55,7 @@ struct InterfaceEndpoints {
                 toFormat: node.replica.state.format)
             if request.keep == 0 {
                 try await node.hostThread.run {
-                    _ = DroppedErrors.unlessGone("an interface isn't marked, so its port is collected") {
+                    _ = DroppedErrors.unlessGone("can't mark an interface, so its port will be garbage-collected") {
                         try RouteNetlink().setAlias(place.interface, PortCollector.alias)
                     }
                 }
@@ -91,7 +91,7 @@ struct InterfaceEndpoints {
     private var release: Endpoint {
         Endpoint(
             method: .delete, path: "/v1/interfaces/{name}", id: "release-interface", tag: "interfaces",
-            summary: "Delete the port that was made for an interface, or unbind another one.", access: .operator,
+            summary: "Delete the port that was created for an interface. Any other port is only unbound.", access: .operator,
             parameters: [Self.name],
             answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
         ) { [node] call in
@@ -124,7 +124,7 @@ extension NodeInterface {
             let place = HostInterface(host: name, interface: settings.interface)
             do {
                 try await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
-            } catch { DroppedErrors.note("a port that doesn't work stays connected", error) }
+            } catch { DroppedErrors.note("can't disconnect a port whose setup failed", error) }
             if port.concernsHost { try? await updateHost(for: nil) }
             throw error
         }

@@ -15,27 +15,27 @@ struct MemberEndpoints {
         "MemberView",
         [
             .init("member", Form<PoolMember>.record().schema, required: true, "The member, with its current address."),
-            .init("workload", .name(3), "The port that a selector of the pool has found."),
+            .init("workload", .name(3), "The port that the pool's selector matched."),
             .init(
                 "views",
                 .array(
                     .object([
-                        .init("router", .name(2), required: true, "A router behind whose addresses it is."),
+                        .init("router", .name(2), required: true, "A router that load-balances to the member."),
                         .init(
                             "health", .string(values: ["up", "down", "unknown"]), required: true,
-                            "Whether it gets new connections by what checks found; unknown while it was not checked."),
-                        .init("reason", .string(), "What the last checks found."),
-                        .init("since", .string(), "Since when it is up or down."),
-                        .init("connections", .integer(0...Int.max), required: true, "Connections that it has."),
-                    ])), required: true, "How it is, by router."),
+                            "Whether health checks allow new connections; unknown until the first check."),
+                        .init("reason", .string(), "The result of the latest health checks."),
+                        .init("since", .string(), "When the member's health last changed."),
+                        .init("connections", .integer(0...Int.max), required: true, "Number of connections."),
+                    ])), required: true, "The member's health, by router."),
         ])
 
     private var members: Endpoint {
         Endpoint(
             method: .get, path: "/v1/pools/{tenant}/{name}/members", id: "list-members", tag: "pools",
-            summary: "Health of a pool's members: results of checks, since when, and number of connections.",
+            summary: "Health of a pool's members: health check results, last change, and connection count.",
             access: .known, parameters: Pool.kind.parameters + [.stale],
-            answers: [.init(status: 200, text: "The members, in their order.", schema: .array(Self.view))],
+            answers: [.init(status: 200, text: "The members, in pool order.", schema: .array(Self.view))],
             problems: [404, 503]
         ) { [node] call in
             let key = try Pool.kind.key(call)

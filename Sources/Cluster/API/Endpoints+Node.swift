@@ -25,10 +25,10 @@ struct NodeEndpoints {
     private var health: Endpoint {
         Endpoint(
             method: .get, path: "/healthz", id: "health", tag: "node",
-            summary: "Whether the node runs.", access: .open,
+            summary: "Whether the node is running.", access: .open,
             answers: [
                 .init(
-                    status: 200, text: "The node runs.",
+                    status: 200, text: "The node is running.",
                     schema: .object([.init("status", .string(values: ["ok"]), required: true, "`ok`.")]))
             ], effort: .brief
         ) { _ in .json(["status": "ok"] as Value) }
@@ -37,7 +37,7 @@ struct NodeEndpoints {
     private var ready: Endpoint {
         Endpoint(
             method: .get, path: "/readyz", id: "ready", tag: "node",
-            summary: "Whether the node forwards by the current topology and has a leader.", access: .open,
+            summary: "Whether the node has applied the current topology and has a leader.", access: .open,
             answers: [
                 .init(
                     status: 200, text: "The node is ready.",
@@ -67,7 +67,7 @@ struct NodeEndpoints {
     private var release: Endpoint {
         Endpoint(
             method: .post, path: "/v1/node/release", id: "node-release", tag: "node",
-            summary: "Give an interface that was bound to a port back to its host.", access: .operator,
+            summary: "Release a formerly bound interface to its host.", access: .operator,
             parameters: [
                 .query("interface", .string(), "The closed interface."),
                 .query("host", .string(), "Its host. Default: this node's."),
@@ -184,7 +184,7 @@ struct NodeEndpoints {
                     if let answer = try? await ask(Tracer.outside, packet, host: name) { return answer }
                 }
                 throw APIError.invalid(
-                    "\(address)", "is no address of a host that answers",
+                    "\(address)", "isn't the address of a reachable host",
                     "write a host's address and a port that selvage get published lists")
             }
             var answer =

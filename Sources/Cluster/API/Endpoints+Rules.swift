@@ -19,7 +19,7 @@ struct RuleEndpoints {
     private var put: Endpoint {
         Endpoint(
             method: .put, path: "/v1/chains/{tenant}/{name}/rules/{rule}", id: "put-rule", tag: "chains",
-            summary: "Change a rule of a chain in its place, or add one.", access: .known,
+            summary: "Replace a rule of a chain in place, or add a rule.", access: .known,
             parameters: RuleEndpoints.parameters + [
                 .query(
                     "before", .string(), "Insert before this rule. Default: keep the position, or append a new rule."),

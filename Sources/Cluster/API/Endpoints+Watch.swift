@@ -21,13 +21,21 @@ extension ChangeEndpoints {
                 .lastEventID,
                 .query("kind", .string(values: ObjectKind.all.map(\.name)), "Only objects of this kind."),
                 .query("tenant", .string(), "Only objects of this tenant."),
-                .query("seconds", .integer(0...86_400), "End after this time. Default: never."),
+                .query("seconds", .integer(0...86_400), "Stop after this time. Default: never."),
             ],
             answers: [
                 .init(
                     status: 200,
                     text:
-                        "Events: `put` and `delete` for each change, with its `time` and, except for tenants, its `caller`; `unauthorized` when the key or certificate has ended, which ends the watch; `progress` when all changes up to a revision were sent; `compacted` when changes after the requested revision are no longer available: read everything again. The id of an event is its revision: send it as `revision` to resume after it. Clients of server-sent events send it as `Last-Event-ID` automatically: they get the changes of that revision again, as some may not have arrived.",
+                        """
+                        Events: `put` and `delete` for each change, with its `time` and, except for tenants, its \
+                        `caller`; `unauthorized` when the key or certificate is no longer valid, which closes the \
+                        stream; `progress` when all changes up to a revision were sent; `compacted` when changes after \
+                        the requested revision are no longer available: read everything again. The id of an event is \
+                        its revision: send it as `revision` to resume after it. Clients of server-sent events send it \
+                        as `Last-Event-ID` automatically: they get the changes of that revision again, as some may not \
+                        have arrived.
+                        """,
                     type: "text/event-stream", schema: .string())
             ], problems: [503], effort: .endless
         ) { [self] call in

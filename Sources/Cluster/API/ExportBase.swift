@@ -25,7 +25,7 @@ enum ExportBase {
                 if base == new, !topology.tenants.contains(tenant) { continue }
                 throw .invalid(
                     "tenant \(tenant)", base == new ? "exists already" : "isn't the one that was exported",
-                    "edit each tenant by itself")
+                    "edit one tenant at a time")
             }
             let export = ManifestWriter.write(topology, tenant: tenant, hidesSecrets: !caller.seesSecrets)
             guard name(of: export, tenant: tenant) == base else {

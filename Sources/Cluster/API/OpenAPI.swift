@@ -116,7 +116,7 @@ enum OpenAPI {
         case 422: "The object would be invalid."
         case 429: "The caller has too many connections."
         case 502: "Another node can't be reached, or refused."
-        case 503: "The cluster has no quorum, or the node can't answer at the moment."
+        case 503: "The cluster has no quorum, or the node is temporarily unavailable."
         default: "The request failed."
         }
     }

@@ -23,7 +23,7 @@ extension Schemas {
                     .named(
                         "Precondition",
                         reference([
-                            Property("revision", revision, required: true, "The revision that it must have; 0: none.")
+                            Property("revision", revision, required: true, "The object's required revision; 0 if it must not exist.")
                         ]))), "Preconditions."),
             Property(
                 "operations",
@@ -72,14 +72,14 @@ extension Schemas {
         "Problem",
         [
             Property("type", .string(format: "uri"), required: true, "Names the kind of problem."),
-            Property("title", .string(), required: true, "The kind in words."),
+            Property("title", .string(), required: true, "A short summary of the problem type."),
             Property("status", .integer(400...599), required: true, "The HTTP status."),
             Property("detail", .string(), required: true, "Details of this occurrence."),
             Property(
                 "problems",
                 .array(
                     .object([
-                        Property("object", .string(), required: true, "Which object."),
+                        Property("object", .string(), required: true, "The affected object."),
                         Property("reason", .string(), required: true, "The reason for the error."),
                         Property("remedy", .string(), required: true, "The suggested fix."),
                     ])), "Errors by object."),
@@ -97,7 +97,7 @@ extension Schemas {
     static let token = Schema.named(
         "Token",
         [
-            Property("id", .string(), required: true, "Names the token; no secret."),
+            Property("id", .string(), required: true, "Identifies the token. Not secret."),
             Property("token", .string(), "The text for the joining node. Shown only once."),
             Property("expires", time, required: true, "Expiry."),
             Property("role", .string(values: ["auto", "voter", "learner"]), required: true, "Role of the node."),
@@ -115,7 +115,7 @@ extension Schemas {
             Property("peerAddress", .string(), required: true, "Its address for other nodes."),
             Property("apiAddress", .string(), required: true, "Its address for clients."),
             Property("tunnelAddress", .string(), "Its address for tunnels in the zone `default`."),
-            Property("version", .string(), required: true, "Version of its program."),
+            Property("version", .string(), required: true, "Its Selvage version."),
             Property("certificateRequest", .string(), required: true, "A certificate request, PEM."),
         ])
     static let join = Schema.named(
@@ -123,7 +123,7 @@ extension Schemas {
         [
             Property("cluster", .string(), required: true, "The cluster's id."),
             Property("certificate", .string(), required: true, "Its certificate, PEM."),
-            Property("authorities", .string(), required: true, "The authorities to trust, PEM."),
+            Property("authorities", .string(), required: true, "The CA certificates to trust, PEM."),
             Property("role", .string(values: ["voter", "learner"]), required: true, "Role of the node."),
             Property("peers", .map(.string()), required: true, "The nodes: id and peer address."),
             Property("encryptedZones", .any, "At `revision`, all zones but those in `clear` were encrypted."),
@@ -139,10 +139,10 @@ extension Schemas {
                         Property("fingerprint", .string(), required: true, "SHA-256 of its certificate."),
                         Property(
                             "state", .string(values: ["trusted", "active", "retiring"]), required: true,
-                            "Only the active authority signs."),
+                            "Only the active CA signs certificates."),
                         Property("expires", time, required: true, "Expiry."),
                         Property("certificate", .string(), required: true, "Its certificate, PEM."),
-                    ])), required: true, "The authorities."),
+                    ])), required: true, "The CA certificates."),
         ])
     static let keyRequest = Schema.named(
         "KeyRequest",
@@ -158,7 +158,7 @@ extension Schemas {
             Property("role", .string(), required: true, "Its role."),
             Property("created", time, required: true, "Creation time."),
             Property("createdBy", .string(), "The caller that created it; absent if it is older than version 0.4."),
-            Property("lastUsed", time, "Its last use, exact to ten minutes."),
+            Property("lastUsed", time, "Its last use, accurate to ten minutes."),
             Property("expires", time, "Expiry; absent if it never expires."),
             Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
             Property("replaced", .boolean, "Whether a key of this name existed. Its secret is invalid now."),
@@ -176,7 +176,7 @@ extension Schemas {
         "ClientCertificate",
         [
             Property("certificate", .string(), required: true, "The certificate, PEM."),
-            Property("authorities", .string(), required: true, "The authorities to trust, PEM."),
+            Property("authorities", .string(), required: true, "The CA certificates to trust, PEM."),
             Property("serial", .string(), "The certificate's serial, hexadecimal."),
         ])
     static let clientRecord = Schema.named(
@@ -185,9 +185,9 @@ extension Schemas {
             Property("serial", .string(), required: true, "The certificate's serial, hexadecimal."),
             Property("name", .string(), "The client's name; absent if only the serial is known."),
             Property("role", .string(), "Its role; absent if only the serial is known."),
-            Property("expires", time, required: true, "The end of the certificate, or of its authority if earlier."),
+            Property("expires", time, required: true, "Expiry of the certificate, or of its CA if earlier."),
             Property("issued", time, "Time of issue; absent if it is older than version 0.4."),
-            Property("issuedBy", .string(), "The caller that had it issued."),
+            Property("issuedBy", .string(), "The caller that requested it."),
             Property("revoked", time, "Time of revocation; absent while it is valid."),
             Property("revokedBy", .string(), "The caller that revoked it."),
         ])
@@ -213,19 +213,19 @@ extension Schemas {
                 "role", .string(values: ["voter", "learner", "joining", "leaving", "none"]), required: true,
                 "Its current role in Raft."),
             Property("wanted", .string(values: ["voter", "learner"]), required: true, "Its configured role."),
-            Property("isLeader", .boolean, required: true, "Whether it leads."),
-            Property("status", .string(values: ["up", "down", "unknown"]), required: true, "Whether it answers."),
+            Property("isLeader", .boolean, required: true, "Whether it is the leader."),
+            Property("status", .string(values: ["up", "down", "unknown"]), required: true, "Whether it responds."),
             Property("peerAddress", .string(), required: true, "Its address for other nodes."),
             Property("apiAddress", .string(), required: true, "Its address for clients."),
-            Property("version", .string(), required: true, "Version of its program."),
-            Property("matchIndex", revision, "Last entry that matches the leader's log, if the leader answers."),
-            Property("lastContactSeconds", .number, "Age of its last message to the leader, if the leader answers."),
+            Property("version", .string(), required: true, "Its Selvage version."),
+            Property("matchIndex", revision, "Last entry that matches the leader's log. Only the leader reports it."),
+            Property("lastContactSeconds", .number, "Age of its last message to the leader. Only the leader reports it."),
             Property(
                 "gossip", .string(values: ["alive", "suspect", "dead", "left"]),
                 "Its state in gossip; absent for the responding node."),
             Property("gossipSeconds", .number, "Age of that state."),
-            Property("replication", .string(), "State of log replication, if the leader answers."),
-            Property("problem", .string(), "Why the node that answers does not reach it."),
+            Property("replication", .string(), "State of log replication. Only the leader reports it."),
+            Property("problem", .string(), "Why the responding node can't reach it."),
             Property("certificateExpires", .string(), required: true, "Expiry of its certificate."),
         ])
     static let cluster = Schema.named(
@@ -233,7 +233,7 @@ extension Schemas {
         [
             Property("cluster", .string(), required: true, "Its id."),
             Property("name", .string(), required: true, "Its name."),
-            Property("node", .string(), required: true, "The node that answers."),
+            Property("node", .string(), required: true, "The responding node."),
             Property("leader", .string(), "The leader's name."),
             Property("term", revision, required: true, "The Raft term."),
             Property("lastIndex", revision, required: true, "The last entry of this node's log."),
@@ -244,8 +244,8 @@ extension Schemas {
             Property("digest", .string(), required: true, "The digest of this node's state."),
             Property("isChanging", .boolean, required: true, "Whether voters are changing."),
             Property("failureTolerance", .integer(0...1000), required: true, "How many voters may fail."),
-            Property("writeMedianMilliseconds", .number, "Median of the latest writes to the log."),
-            Property("writeP99Milliseconds", .number, "Their 99th percentile."),
+            Property("writeMedianMilliseconds", .number, "Median latency of recent Raft log writes."),
+            Property("writeP99Milliseconds", .number, "99th percentile latency of recent Raft log writes."),
             Property("leaderlessSeconds", .number, "Time without a leader."),
             Property("droppedFrames", revision, required: true, "Frames to other nodes that were dropped."),
             Property("refusedConnections", revision, required: true, "Connections that were refused or turned away."),

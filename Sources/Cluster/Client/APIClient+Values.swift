@@ -46,7 +46,7 @@ extension APIClient {
         let bytes = try body.map { Array(try JSONEncoder().encode($0)) } ?? []
         let response = try await call(method, path, query: query, body: bytes)
         do { return try JSONDecoder().decode(type, from: Data(response.body)) } catch {
-            throw ClientError("this version can't read the node's answer: \(error)")
+            throw ClientError("this version can't read the node's response: \(error)")
         }
     }
 

@@ -81,7 +81,7 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
         case ThreadUnavailable.finished: self.init(StoreRefusal.stopped("it is shutting down"))
         case let error as StoreRefusal:
             switch error {
-            case .noQuorum: self.init(503, "no-quorum", "The cluster can't agree", error.description)
+            case .noQuorum: self.init(503, "no-quorum", "The cluster has no quorum", error.description)
             case .busy: self.init(503, "busy", "Too many requests at once", error.description)
             case .unknownOutcome:
                 self.init(503, "unknown-outcome", "Outcome unknown", error.description)

@@ -54,7 +54,7 @@ package struct Call: Sendable {
     /// The body as a value of a type.
     package func decode<Value: Decodable>(_ type: Value.Type = Value.self) throws(APIError) -> Value {
         do { return try JSONDecoder().decode(type, from: Data(body.readableBytesView)) } catch {
-            throw .badRequest("the body is not what is expected: \(error)")
+            throw .badRequest("the request body is invalid: \(error)")
         }
     }
 

@@ -85,7 +85,7 @@ package enum Credential: Sendable {
         case .node(let peer, let validity):
             if let problem = Self.problem(of: validity, peer.cluster, state, now) { return .failure(problem) }
             guard let node = state.nodes[peer.node] else {
-                return .failure(.unauthorized("node \(peer.node) isn't a member of this cluster: let it join"))
+                return .failure(.unauthorized("node \(peer.node) isn't a member of this cluster: join it first"))
             }
             // Nodes only read here. They propose changes over their own connections, as cluster members.
             return .success(Caller(.node(node.name), role: .viewer))
@@ -104,7 +104,7 @@ package enum Credential: Sendable {
         } else if certificate.notAfter < now {
             reason = "has expired"
         } else if (state.authorities[certificate.authority]?.notAfter ?? .min) <= now {
-            reason = "is of an authority that has ended"
+            reason = "was issued by a CA that is no longer trusted"
         } else if state.clients[certificate.serial]?.revoked != nil {
             reason = "was revoked"
         } else {

@@ -95,13 +95,13 @@ extension Endpoint.Parameter {
         .init(name: name, place: .path, schema: .string(), text: text)
     }
     package static let stale = query(
-        "stale", .boolean, "Answer from this node's local state. Works without a quorum.")
+        "stale", .boolean, "Respond from this node's local state. Works without a quorum.")
     package static let wait = query(
-        "wait", .boolean, "Answer when all running nodes have applied the change, or on timeout.")
+        "wait", .boolean, "Respond when all running nodes have applied the change, or on timeout.")
     package static let waitSeconds = query("waitSeconds", .integer(1...300), "Timeout in seconds. Default: 10.")
     package static let dryRun = query("dryRun", .boolean, "Show the changes without applying them.")
     package static let confirm = query(
-        "confirm", .integer(1...86_400), "Take the change back after so many seconds, unless it is confirmed.")
+        "confirm", .integer(1...86_400), "Roll back the change after this many seconds, unless it is confirmed.")
     package static let force = query("force", .boolean, "Make the change even if it breaks an expectation.")
     package static let lastEventID = Self(
         name: "Last-Event-ID", place: .header, schema: .integer(0...Int.max),

@@ -35,7 +35,7 @@ extension ObjectEndpoints {
             throw APIError(.conflict, [Problem(key.name, "exists already", remedy: "choose another name")])
         }
         guard let bridge = draft.topology.bridges[key.path] else {
-            throw APIError.invalid(key.name, "\(key.path) is no bridge", "create the bridge first")
+            throw APIError.invalid(key.name, "\(key.path) isn't a bridge", "create the bridge first")
         }
         port.addresses = try AddressPool(of: bridge, in: draft.topology).addresses(
             for: key.ownName, wanted: port.addresses.map(\.address))
@@ -46,7 +46,7 @@ extension ObjectEndpoints {
         var parameters = kind.parameters + [.ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds]
         if kind.naming == .ofDevice {
             parameters.append(
-                .query("moves", .boolean, "The machine moves to the other interface: its learned MAC stays known."))
+                .query("moves", .boolean, "The workload is migrating to the new interface: keep its learned MAC."))
         }
         return Endpoint(
             method: .put, path: kind.path, id: "put-\(kind.name)", tag: kind.plural,
@@ -129,7 +129,7 @@ extension ObjectEndpoints {
     func delete(_ kind: ObjectKind) -> Endpoint {
         Endpoint(
             method: .delete, path: kind.path, id: "delete-\(kind.name)", tag: kind.plural,
-            summary: "Take a \(kind.name) away.", access: .known,
+            summary: "Delete a \(kind.name).", access: .known,
             parameters: kind.parameters + [
                 .query("cascade", .boolean, "Also delete dependent objects: ports, and the other ends of links."),
                 .ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds,
@@ -172,7 +172,7 @@ extension ObjectEndpoints {
         if !cascade, !ports.isEmpty {
             return .invalid(
                 key.name, "has \(ports.count) port\(ports.count == 1 ? "" : "s"): \(list(ports))",
-                "delete them first, or with it: --cascade (cascade=true)")
+                "delete them first, or pass --cascade (cascade=true)")
         }
         if !cascade, key.kind.naming == .ofDevice, let peer = topology.cascade(of: key).first {
             return .invalid(key.name, "is linked to \(peer.name)", "--cascade (cascade=true) deletes both")

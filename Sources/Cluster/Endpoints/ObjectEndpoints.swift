@@ -107,7 +107,7 @@ package struct ObjectEndpoints {
             parameters: kind.parameters + kind.readParameters + [.ifNoneMatch],
             answers: [
                 .init(status: 200, text: "The \(kind.name).", schema: Schemas.object(kind)),
-                .init(status: 304, text: "It has a revision of `If-None-Match`."),
+                .init(status: 304, text: "Its revision matches `If-None-Match`."),
             ],
             problems: [404, 503]
         ) { [node] call in

@@ -90,7 +90,7 @@ package final class APIResponder: Responder {
         if access != .open, case .client = credential,
             head.headers.first(name: "sec-fetch-site")?.hasSuffix("-site") == true
         {
-            throw APIError(403, "forbidden", "Permission denied", "the page of another site made this request")
+            throw APIError(403, "forbidden", "Permission denied", "cross-site requests aren't allowed")
         }
         caller.origin = origin
         switch access {
@@ -99,7 +99,7 @@ package final class APIResponder: Responder {
             guard let role = caller.role else {
                 throw APIError(
                     401, "unauthorized", "Not authenticated",
-                    "use a client certificate of the cluster's authority, or an API key: Authorization: Bearer ...")
+                    "use a client certificate issued by the cluster's CA, or an API key: Authorization: Bearer ...")
             }
             if access == .operator, role != .operator {
                 throw APIError(

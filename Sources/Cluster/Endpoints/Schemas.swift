@@ -14,7 +14,7 @@ package enum Schemas {
             Property("revision", revision, "The revision that changed it last. Ignored in requests: use If-Match."),
         ]
         let derived =
-            kind == Bridge.kind ? [Property("mtu", .integer(), "The MTU for its machines. Ignored in requests.")] : []
+            kind == Bridge.kind ? [Property("mtu", .integer(), "The MTU for its workloads. Ignored in requests.")] : []
         return .named(kind.title, kind.type.keys.properties + common + derived)
     }
 
@@ -36,13 +36,13 @@ package enum Schemas {
             Property(
                 "lagging", .array(.string()), required: true, "Running nodes that didn't apply the change in time."),
             Property("unreachable", .array(.string()), required: true, "Nodes that can't be reached."),
-            Property("reasons", .map(.string()), "Why each lagging node holds up a switch of encryption."),
+            Property("reasons", .map(.string()), "Why each lagging node blocks turning encryption on or off."),
         ])
     package static let change = Schema.named(
         "Change",
         [
             Property("revision", revision, required: true, "The revision of the topology after the change."),
             Property("wait", wait, "The nodes' progress, if the request waited."),
-            Property("dependents", .array(.string()), "The objects that a deletion with `cascade` took with it."),
+            Property("dependents", .array(.string()), "The dependent objects that `cascade` deleted."),
         ])
 }

@@ -23,7 +23,7 @@ struct MapEndpoints {
 
     private var search: Endpoint {
         let parameters: [Endpoint.Parameter] = [
-            .query("text", .string(), "A part of one of these. Default: all."), .tenant,
+            .query("text", .string(), "A substring to search for. Default: match everything."), .tenant,
             .query("device", .name(2), "Only ports of this `tenant/device`."),
             .query("limit", .integer(1...1000), "Default: 20."),
         ]
@@ -45,7 +45,7 @@ struct MapEndpoints {
         Endpoint(
             method: .get, path: "/v1/\(name)", id: name, tag: "insight", summary: summary, access: .known,
             parameters: parameters,
-            answers: [.init(status: 200, text: "The answer.", schema: Schema(of: Result.self))], problems: [403, 503]
+            answers: [.init(status: 200, text: "The result.", schema: Schema(of: Result.self))], problems: [403, 503]
         ) { [self] call in
             try await run(call) { try .json(try answer(call, node.replica.state, $0)) }
         }

@@ -75,7 +75,7 @@ struct OverviewEndpoints {
             "Packets that passed and were dropped in the last five minutes, over time.",
             [
                 .query(
-                    "of", .string(), "Only those with an end in this `tenant`, `tenant/device` or `tenant/device/port`."
+                    "of", .string(), "Only traffic to or from this `tenant`, `tenant/device` or `tenant/device/port`."
                 )
             ]
         ) { [node] call in

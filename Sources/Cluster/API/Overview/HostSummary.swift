@@ -58,7 +58,7 @@ extension HostSummary {
         let alarms = status.alarms ?? []
         var found = alarms.map { Trouble(hosts: hosts, tenant: $0.tenant, cause: $0.cause, remedy: $0.remedy) }
         found += status.problemsWithoutAlarm.map {
-            Trouble(hosts: hosts, cause: $0, remedy: "selvage doctor on that host tells more")
+            Trouble(hosts: hosts, cause: $0, remedy: "run selvage doctor on that host for details")
         }
         found += (status.warnings ?? []).map { Trouble(hosts: hosts, cause: $0, isWarning: true) }
         return found
@@ -76,7 +76,7 @@ extension HostSummary {
                     cause: ReleasedText.unboundPort(
                         summary: "\($0.port) \(areMany ? "and \(ports.count - 1) more ports are" : "is") not bound",
                         reason: $0.problem ?? "no interface"),
-                    remedy: "start its machine, or: selvage unbind \($0.port)")
+                    remedy: "start its workload, or: selvage unbind \($0.port)")
             }
         }
     }

@@ -62,7 +62,7 @@ extension OverviewAnswer {
         Set(topology.hosts.keys).union(states.silent).subtracting(states.summaries.keys).sorted().compactMap { host in
             if viewer == nil, states.silent.contains(host) {
                 return Trouble(
-                    hosts: [], cause: "the node of \(host) doesn't answer",
+                    hosts: [], cause: "the node on \(host) isn't responding",
                     remedy: "on \(host), run: selvage doctor; or upgrade it, if it is older than 0.4.0")
             }
             guard
@@ -73,8 +73,8 @@ extension OverviewAnswer {
             return viewer == nil
                 ? Trouble(
                     hosts: [], cause: "\(host) has ports, but no node",
-                    remedy: "join it again, or move those of: selvage get ports --host \(host)")
-                : Trouble(hosts: [], cause: "a host of your machines doesn't answer", remedy: "tell an operator")
+                    remedy: "rejoin the host, or move the ports listed by: selvage get ports --host \(host)")
+                : Trouble(hosts: [], cause: "a host that runs your workloads isn't responding", remedy: "contact an operator")
         }
     }
 

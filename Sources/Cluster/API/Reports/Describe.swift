@@ -12,7 +12,7 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
         switch action {
         case .output(let number): port(number)
         case .userspace(ActionCookies.tooLong): "reply: packet too big"
-        case .userspace(ActionCookies.probe): "check the tunnel"
+        case .userspace(ActionCookies.probe): "tunnel probe"
         case .userspace(let cookie): "up(\(cookie))"
         case .setTunnel(let header):
             "tunnel(key=\(hexKey(header.id)), to=\(header.destination)"
@@ -32,15 +32,15 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
         case .pushVLAN(_, let tci): "push vlan \(tci & 0x0fff)"
         case .track(.commit(let commit)):
             if case .destination(let address, let port) = commit.nat {
-                "begin connection, DNAT to \(address) port \(port)"
+                "commit connection, DNAT to \(address) port \(port)"
             } else {
-                "begin connection"
+                "commit connection"
             }
-        case .track(.follow): "follow connection"
+        case .track(.follow): "track connection"
         case .track(.lookUp): "look up connection"
         case .popVLAN: "pop vlan"
-        case .truncate(let length): "cut to \(length)"
-        case .sampled(let count, let nested): "one of \(count): (" + describe(nested, port: port) + ")"
+        case .truncate(let length): "truncate to \(length)"
+        case .sampled(let count, let nested): "sample 1 in \(count): (" + describe(nested, port: port) + ")"
         case .metered(let meter, let nested): "meter \(meter.value): (" + describe(nested, port: port) + ")"
         case .checkLength(let limit, _, let fits): "if length <= \(limit): " + describe(fits, port: port)
         }
@@ -68,8 +68,8 @@ func describe(_ specification: PortSpecification) -> String {
     case .esp(let port): "encrypted tunnels on port \(port)"
     case .collector(let collector):
         switch collector.encapsulation {
-        case .gre(let key): "copies by gre to \(collector.remote), key \(key)"
-        case .erspan(let session): "copies by erspan to \(collector.remote), session \(session)"
+        case .gre(let key): "mirror over gre to \(collector.remote), key \(key)"
+        case .erspan(let session): "mirror over erspan to \(collector.remote), session \(session)"
         }
     }
 }

@@ -22,10 +22,10 @@ package enum Questions {
         Reports.flows, "The installed flows, with their packets and bytes.", on: .details
     ) { node, _ in FlowAnswer.all(node.agent) }
     package static let datapath = NodeQuestion(
-        Reports.datapath, "Ports, counters, and reasons of dropped packets.", on: .details
+        Reports.datapath, "Ports, counters, and drop reasons.", on: .details
     ) { node, _ in try DatapathAnswer(node.agent) }
     package static let state = NodeQuestion(
-        Reports.state, "Connections that a node knows, up to 1,000.",
+        Reports.state, "A node's tracked connections, up to 1,000.",
         ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."], on: .details
     ) { StateAnswer($0.agent, matching: $1["matching"]) }
     package static let replication = NodeQuestion(
@@ -38,7 +38,7 @@ package enum Questions {
         Reports.uplinks, "Uplinks of a node's host, and their BGP sessions.", on: .status,
         gather: { await $0.daemons() }, answer: { UplinkAnswer.all($0.agent, daemons: $1) })
     package static let rules = NodeQuestion(
-        Reports.rules, "Packets that matched rules of chains, security groups and translations since a node started.",
+        Reports.rules, "Packets that matched chain, security group and NAT rules since a node started.",
         ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], on: .details
     ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
     package static let trace = NodeQuestion(
@@ -54,7 +54,7 @@ package enum Questions {
             port: $1["port"] ?? "", packet: $1["packet"] ?? "")
     }
     static let metrics = NodeQuestion(
-        "metrics", "Metrics of the node in the text format of Prometheus: limits and their use, delays, drops.",
+        "metrics", "Node metrics in Prometheus text format: limits and usage, latencies, drops.",
         on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
         answer: { $0.metrics($1.status, daemons: $1.daemons) })
 
@@ -69,7 +69,7 @@ package enum Questions {
         for question in plain + [trace, metrics, measures, observations, frames, endConnection, summary, series] {
             if let arguments = request[question.name] { return try await question.response(arguments, on: node) }
         }
-        throw StoreRefusal.refused("this version doesn't know that question", "upgrade the node")
+        throw StoreRefusal.refused("this version doesn't support that query", "upgrade the node")
     }
 }
 
@@ -173,7 +173,7 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
             parameters: parameters.map { .query($0.key, .string(), $0.value) }
                 + [.query("host", .string(), "Query the node of this host. Default: this node.")],
             // The answer isn't specified: it is meant for Selvage's own tools and may grow.
-            answers: [.init(status: 200, text: "The answer.", schema: .any)], problems: [403, 404, 502, 503]
+            answers: [.init(status: 200, text: "The result.", schema: .any)], problems: [403, 404, 502, 503]
         ) { call in
             try call.mayRead(nil)
             if let host = call.query["host"], host != node.name {
@@ -231,12 +231,12 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
         }
         if let answer = value(name, Answer.self) { return answer }
         if let reason = value("failure", String.self) { throw APIError.unanswerable(reason) }
-        throw APIError(502, "node", "The node can't answer that", "it is of another version: upgrade it")
+        throw APIError(502, "node", "The node can't handle the query", "the node runs a different version: upgrade it")
     }
 }
 
 extension APIError {
     static func unanswerable(_ reason: String) -> APIError {
-        .init(422, "invalid", "The node can't answer that", reason)
+        .init(422, "invalid", "The node can't handle the query", reason)
     }
 }

@@ -33,7 +33,7 @@ extension ReplicationAnswer {
                 .init(
                     kind: "\(kind)",
                     origins: Dictionary(
-                        origins.map { (names[$0.key] ?? "a node that is gone", $0.value.count) },
+                        origins.map { (names[$0.key] ?? "a removed node", $0.value.count) },
                         uniquingKeysWith: +),
                     sums: (node.agent.state.sums[kind] ?? []).map { String($0, radix: 16) }))
         }

@@ -28,7 +28,7 @@ extension StateAnswer {
         self.init(
             connections: records.sorted { $0.life.used > $1.life.used }.map { record in
                 .init(
-                    record.tuple, record.life, zone: zones[record.zone] ?? "a device that is gone",
+                    record.tuple, record.life, zone: zones[record.zone] ?? "a deleted device",
                     agent.state.lifetimes(in: record.zone), now: now)
             }, count: count, refused: refused)
         let shown = agent.state.translations(limit: Self.mostRows) { [zones] record in
@@ -37,7 +37,7 @@ extension StateAnswer {
         }
         self.translations = shown.sorted { $0.life.used > $1.life.used }.map { record in
             .init(
-                router: zones[record.zone] ?? "a router that is gone", connection: record.original.description,
+                router: zones[record.zone] ?? "a deleted router", connection: record.original.description,
                 becomes: record.reply.reversed.description, state: record.life.phase.rawValue,
                 idleSeconds: seconds(record.life.used, now), ageSeconds: seconds(record.life.created, now),
                 leftSeconds: seconds(now, agent.state.lifetimes(in: record.zone).expiry(of: record.life)))
@@ -45,7 +45,7 @@ extension StateAnswer {
         (self.translationCount, self.translationsRefused) = agent.state.translationCount
         var pools: [Ports] = []
         for pool in agent.state.withPorts({ $0.pools }) where !pool.blocks.isEmpty {
-            let router = zones[pool.key.zone] ?? "a router that is gone"
+            let router = zones[pool.key.zone] ?? "a deleted router"
             if let text, !"\(router) \(pool.key.address)".contains(text) { continue }
             pools.append(
                 .init(
@@ -64,10 +64,10 @@ extension StateAnswer {
         self.groups = agent.state.groupMembers
             .map { member, ends in
                 Group(
-                    bridge: zones[member.bridge] ?? "a bridge that is gone", vlan: member.vlan,
+                    bridge: zones[member.bridge] ?? "a deleted bridge", vlan: member.vlan,
                     group: member.isRouter ? nil : member.group.description,
                     source: member.isAnySource ? nil : member.source.description,
-                    port: ports[member.port] ?? "a port that is gone", leftSeconds: seconds(now, ends))
+                    port: ports[member.port] ?? "a deleted port", leftSeconds: seconds(now, ends))
             }
             .filter { group in text.map { "\(group.bridge) \(group.group ?? "") \(group.port)".contains($0) } ?? true }
             .sorted { ($0.bridge, $0.vlan, $0.group ?? "", $0.port) < ($1.bridge, $1.vlan, $1.group ?? "", $1.port) }
@@ -107,7 +107,7 @@ extension StateAnswer.Lease {
             return leases.sorted { $0.address < $1.address }.map { lease in
                 Self(
                     bridge: "\(bridge)", address: "\(lease.address)",
-                    port: ports[lease.port]?.description ?? "a port that is gone",
+                    port: ports[lease.port]?.description ?? "a deleted port",
                     isTaken: lease.lease.client != 0, leftSeconds: seconds(now, lease.ends))
             }
         }

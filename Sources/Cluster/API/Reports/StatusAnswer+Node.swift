@@ -43,7 +43,7 @@ extension StatusAnswer {
             ClosedInterface(interface: $0.key, port: $0.value.isEmpty ? nil : $0.value)
         }
         problems += agent.boundaryProblems
-        if case .failure(let error) = datapathPorts { problems.append("the datapath doesn't answer: \(error)") }
+        if case .failure(let error) = datapathPorts { problems.append("the datapath isn't responding: \(error)") }
         let raised = node.replica.alarms.all
         problems += raised.map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) }
         alarms = raised.map {

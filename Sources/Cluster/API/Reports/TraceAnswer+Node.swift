@@ -7,25 +7,25 @@ extension TraceAnswer {
     static let schema: Schema = {
         let properties: [Schema.Property] = [
             .init("host", .string(), required: true, "The host that ran the simulation."),
-            .init("revision", .integer(), required: true, "The revision that it forwards by."),
+            .init("revision", .integer(), required: true, "The revision that the host has applied."),
             .init("steps", Schema(of: [[String]].self), required: true, "Stage, object and text of each step."),
-            .init("verdict", .string(), required: true, "`forward`, `drop: REASON` and others, in words."),
+            .init("verdict", .string(), required: true, "`forward`, `drop: REASON` and others, as text."),
             .init(
                 "match", Schema(of: [[String]].self), required: true, "The fields that were read, with their values."),
-            .init("flow", .string(), required: true, "The flow for such packets, in words."),
-            .init("egress", Schema(of: [String].self), required: true, "The hosts that it is sent to."),
-            .init("detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from services."),
+            .init("flow", .string(), required: true, "A description of the matching datapath flow."),
+            .init("egress", Schema(of: [String].self), required: true, "The packet's destination hosts."),
+            .init("detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from service functions."),
             .init(
                 "denial", Schema(of: TraceDenial.self), "Where a new rule would allow the packet, and its fields there."
             ),
-            .init("origins", Schema(of: [String].self), "The origin of each step's object, or an empty text."),
+            .init("origins", Schema(of: [String].self), "The origin of each step's object, or an empty string."),
             .init("summary", Schema(of: [[String]].self), "Topic and text of what Services and policies decided."),
         ]
         return .object(
             properties + [
                 .init(
                     "next", .array(.object(properties + [.init("next", .array(.any), "Empty.")])), required: true,
-                    "Their traces.")
+                    "The traces of the packets in `detours`.")
             ])
     }()
 

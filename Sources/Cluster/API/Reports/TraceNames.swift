@@ -109,7 +109,7 @@ struct TraceNames {
             let host = (try? origin(named: name, nil).map { try topology.port(of: $0) })?.host ?? name
             if tenant == nil, let address = topology.hosts[host]?.tunnelAddresses.values.min() { return address }
             throw APIError.invalid(
-                name, "is no host", "write a host's address and a port that selvage get published lists")
+                name, "isn't a known host", "write a host's address and a port that selvage get published lists")
         }
         let port: Port
         do { port = try self.port(named: name, sender) } catch {
@@ -122,7 +122,7 @@ struct TraceNames {
             let address = all.first(where: { agent.addresses(of: sender).map(\.family).contains($0.family) })
                 ?? all.first
         else {
-            throw APIError.invalid("\(port.path)", "has neither an address nor a lease", "write the machine's address")
+            throw APIError.invalid("\(port.path)", "has neither an address nor a lease", "write the workload's address")
         }
         return address
     }

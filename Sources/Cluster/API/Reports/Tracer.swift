@@ -24,11 +24,14 @@ struct Tracer {
         }
         guard case .exterior(let host, _) = port.attachment else {
             throw .unanswerable(
-                "\(path): packets start at machines' ports; this one is \(port.attachment == .none ? "not attached" : "inside the network")"
+                """
+                \(path): a trace must start at a workload's port; this one is \
+                \(port.attachment == .none ? "not attached" : "inside the network")
+                """
             )
         }
         guard host == agent.host else {
-            throw .unanswerable("\(path): is on host \(host); ask the node there")
+            throw .unanswerable("\(path): is on host \(host); run the trace on that host")
         }
         if packetText.hasPrefix("frame ") {
             guard let frame = Tracer.bytes(packetText.dropFirst("frame ".count)) else {
@@ -204,7 +207,7 @@ struct Tracer {
         } else {
             flow =
                 verdict.isCacheable
-                ? "none yet: the first such packet installs it" : "none: each such packet is decided by itself"
+                ? "none yet: the first such packet installs it" : "none: each such packet causes an upcall"
         }
         var steps = agent.spoofedSources()[path].map { [["source", path.description, $0]] } ?? []
         steps += verdict.trace.map { [$0.stage, $0.object, $0.text] }
@@ -262,7 +265,7 @@ struct Tracer {
         return verdict.outputs.map { output in
             switch output.destination {
             case .local: agent.host
-            case .remote(let host, _): names.dropFirst(Int(host.value)).first ?? "a host that is gone"
+            case .remote(let host, _): names.dropFirst(Int(host.value)).first ?? "a removed host"
             }
         }
     }

@@ -28,7 +28,10 @@ extension Questions {
                 id, at: port, received: Int(arguments["received"] ?? "") ?? 0, now: monotonicNanoseconds())
         else {
             throw APIError.unanswerable(
-                "\(Captures.most.ofTenant) captures of this tenant run already, or \(Captures.most.inAll) in all: end one"
+                """
+                \(Captures.most.ofTenant) captures are already running for this tenant, or \(Captures.most.inAll) in \
+                total: stop one
+                """
             )
         }
         let blocks = batch.frames.map { Pcapng.packet($0.bytes, microseconds: $0.microseconds, isInbound: $0.isInward) }

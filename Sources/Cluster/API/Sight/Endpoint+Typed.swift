@@ -14,7 +14,7 @@ extension Endpoint {
         Endpoint(
             method: method, path: path, id: id, tag: "insight", summary: summary, access: .known,
             parameters: parameters,
-            answers: [.init(status: 200, text: "The answer.", schema: Schema(of: Result.self))],
+            answers: [.init(status: 200, text: "The result.", schema: Schema(of: Result.self))],
             problems: [403, 404, 409, 422, 502, 503], effort: .long
         ) { try .json(try await answer($0)) }
     }
@@ -22,13 +22,13 @@ extension Endpoint {
 
 extension Endpoint.Parameter {
     static let tenant = query(
-        "tenant", .string(), "Only what concerns this tenant. Default for a tenant's key: its own.")
-    static let port = query("port", .string(), "Required: `tenant/device/port`, or an end of that name that is unique.")
+        "tenant", .string(), "Only results for this tenant. Default for a tenant's key: its own.")
+    static let port = query("port", .string(), "Required: `tenant/device/port`, or a unique suffix of that name.")
 }
 
 extension Call {
     func required(_ name: String) throws(APIError) -> String {
-        guard let value = query[name] else { throw .badRequest("\(name) is needed") }
+        guard let value = query[name] else { throw .badRequest("\(name) is required") }
         return value
     }
 

@@ -24,8 +24,8 @@ struct HistoryEndpoints {
                 .query(
                     "kind", .string(values: ObjectKind.all.map(\.name) + Self.credentials + ["node"]),
                     "Only changes of this kind."),
-                .query("name", .string(), "Only those whose name is this, or ends so."), .tenant,
-                .query("all", .boolean, "Include what nodes and plugins did by themselves. Default: only with `name`."),
+                .query("name", .string(), "Only objects with this name or name suffix."), .tenant,
+                .query("all", .boolean, "Include automatic changes by nodes and plugins. Default: only with `name`."),
                 .query("before", .integer(1...Int.max), "Only earlier revisions."),
                 .query("limit", .integer(1...1000), "Default: 20."), .stale,
             ]
@@ -33,7 +33,7 @@ struct HistoryEndpoints {
             let state = try await node.state(for: call)
             _ = try call.tenant
             guard state.format >= ChangeLog.format else {
-                throw StoreRefusal.refused("the cluster keeps no history yet", "selvage cluster upgrade begins it")
+                throw StoreRefusal.refused("the cluster keeps no history yet", "selvage cluster upgrade enables it")
             }
             let before = UInt64(try call.number("before", 1...Int.max) ?? .max)
             let limit = try call.number("limit", 1...1000) ?? 20
@@ -94,12 +94,12 @@ struct HistoryEndpoints {
     private var undo: Endpoint {
         Endpoint(
             method: .post, path: "/v1/history/{revision}/undo", id: "undo", tag: "changes",
-            summary: "Make the inverse of a change, unless its objects were changed again.", access: .known,
+            summary: "Undo a change, unless its objects were changed again.", access: .known,
             parameters: [
                 Self.revision, .dryRun, .force, .wait,
                 .waitSeconds,
             ],
-            answers: [.init(status: 200, text: "What happens, or happened.", schema: Schemas.plan)],
+            answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [404, 409, 422, 503], effort: .long
         ) { [node] call in
             let revision = try Self.revision(in: call)

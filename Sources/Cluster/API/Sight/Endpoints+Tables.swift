@@ -17,13 +17,13 @@ struct TableEndpoints {
 
     var all: [Endpoint] {
         [
-            table("routes", "The routes of routers, also learned ones.") { node, isMeant in
+            table("routes", "Routing tables, including learned routes.") { node, isMeant in
                 let topology = node.replica.state.topology
                 let learned = Dictionary(grouping: node.agent.state.allRoutes, by: \.key.port)
                 return Self.routers(topology, isMeant).flatMap { Self.routes(of: $0, in: topology, learned) }
             },
             table("leases", "The addresses that DHCP has leased.") { StateAnswer.Lease.all($0.agent, on: $1) },
-            table("vips", "Virtual addresses, with the health of their members.") { node, isMeant in
+            table("vips", "VIPs, with the health of their pool members.") { node, isMeant in
                 Self.routers(node.replica.state.topology, isMeant).flatMap { Self.virtualAddresses(of: $0, node) }
             },
             table("published", "Published ports of routers and containers.") {

@@ -64,14 +64,14 @@ struct TrafficEndpoints {
                 .tenant,
                 .query(
                     "filter", .string(),
-                    "Words that must all fit: parts of ports' names, origins, networks, protocols, ports, hosts."),
+                    "Words that must all match: parts of port names, origins, networks, protocols, ports, hosts."),
                 .query("dropped", .boolean, "Only dropped packets."),
                 .query("checks", .boolean, "Include health checks."),
                 .query(
-                    "seconds", .integer(1...TrafficLog.seconds), "Only what was seen in this time. Default: the most."),
+                    "seconds", .integer(1...TrafficLog.seconds), "How far to look back. Default: the maximum."),
                 .query(
                     "view", .string(values: ["list", "live", "top"]),
-                    "`live`: items have an `id`, to ask again each second. `top`: all bytes, by pair of ports."),
+                    "`live`: items have an `id`, for polling every second. `top`: all bytes, by pair of ports."),
             ]
         ) { [node] call in
             let tenant = try call.tenant
@@ -94,7 +94,7 @@ struct TrafficEndpoints {
                 _ = try node.replica.state.topology.origin(named: word, of: tenant)
                 throw APIError(
                     .notFound,
-                    [Problem(word, "names no port, address or protocol", remedy: "selvage topology lists the ports")])
+                    [Problem(word, "matches no port, address or protocol", remedy: "selvage topology lists the ports")])
             }
             return answer
         }
@@ -104,14 +104,14 @@ struct TrafficEndpoints {
         let type = "application/x-pcapng"
         return Endpoint(
             method: .get, path: "/v1/capture", id: "capture", tag: "insight",
-            summary: "The frames that pass a port. Needs the right to write.", access: .known,
+            summary: "Capture packets on a port. Requires write permission.", access: .known,
             parameters: [
-                .port, .query("count", .integer(1...Int.max), "End after so many frames."),
-                .query("seconds", .integer(1...86_400), "End after this time."),
+                .port, .query("count", .integer(1...Int.max), "Stop after this many frames."),
+                .query("seconds", .integer(1...86_400), "Stop after this time."),
             ],
             answers: [
                 .init(
-                    status: 200, text: "A stream of pcapng. `Selvage-Silent` lists the hosts that don't take part.",
+                    status: 200, text: "A pcapng stream. `Selvage-Silent` lists the hosts that didn't respond.",
                     type: type, schema: .string())
             ],
             problems: [403, 404, 422, 503], effort: .endless
@@ -138,7 +138,7 @@ struct TrafficEndpoints {
 
     private var end: Endpoint {
         .typed(
-            .post, "/v1/connections/end", id: "end-connection", "End a tracked connection on all hosts.",
+            .post, "/v1/connections/end", id: "end-connection", "Terminate a tracked connection on all hosts.",
             [
                 .tenant,
                 .query(
@@ -150,7 +150,7 @@ struct TrafficEndpoints {
             let tuple = try Self.connection(text)
             let all = node.replica.state.topology.tenants
             guard let tenant = try call.tenant ?? (all.count == 1 ? all[0] : nil) else {
-                throw APIError.badRequest("tenant is needed, since tenants may have the same addresses")
+                throw APIError.badRequest("tenant is required, since tenants may have the same addresses")
             }
             try call.mayWrite(tenant)
             let (hosts, silent) = try await Questions.endConnection.askAll(node) { _ in
@@ -162,7 +162,7 @@ struct TrafficEndpoints {
                     [
                         Problem(
                             "\(tuple)", "isn't tracked in \(tenant)",
-                            remedy: "selvage describe port lists a machine's connections")
+                            remedy: "selvage describe port lists a workload's connections")
                     ])
             }
             call.caller.audit("connection \(tuple) was terminated", ["tenant": "\(tenant)"])
@@ -177,7 +177,7 @@ struct TrafficEndpoints {
         }
         guard words.count == 4, words[2] == ">", let transport = PublishedPort.Transport(rawValue: words[0]),
             ends.count == 2, ends[0].address.family == ends[1].address.family
-        else { throw .invalid(text, "is no connection", "write tcp, udp or sctp, then ADDRESS:PORT > ADDRESS:PORT") }
+        else { throw .invalid(text, "isn't a valid connection", "write tcp, udp or sctp, then ADDRESS:PORT > ADDRESS:PORT") }
         return ConnectionTuple(
             source: ends[0].address, destination: ends[1].address, sourcePort: ends[0].port,
             destinationPort: ends[1].port, ipProtocol: transport.number)
@@ -191,7 +191,7 @@ extension Call {
             return try port(in: topology).path
         }
         guard routers.count == 1 else {
-            throw APIError.invalid(name, "fits \(routers.count) routers", "write more, such as \(first)/outside")
+            throw APIError.invalid(name, "matches \(routers.count) routers", "use a more specific name, such as \(first)/outside")
         }
         return PortPath(device: first, name: "outside")
     }

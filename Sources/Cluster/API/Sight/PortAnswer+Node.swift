@@ -102,7 +102,7 @@ extension PortAnswer {
         self.init(
             port: "\(port.path)", state: state, counts: [], leases: leases, names: [],
             connections: home?.connections ?? [], silent: silent)
-        problem = state == "unknown" ? "the node of its host doesn't answer" : home?.problem
+        problem = state == "unknown" ? "the node on its host isn't responding" : home?.problem
         counts = Dictionary(hosts.flatMap(\.answer.counts).map { ([$0.direction, $0.reason, $0.rule], $0) }) { a, b in
             Count(direction: a.direction, reason: a.reason, rule: a.rule, amount: a.amount + b.amount)
         }.values.sorted {

@@ -14,7 +14,7 @@ extension Topology {
         let found = origins(named: text, of: tenant, implying: kinds)
         if found.count > 1 {
             let some = found.prefix(4).map(\.description).joined(separator: " or ")
-            throw .invalid(text, "matches \(found.count) resources", "write more, such as \(some)")
+            throw .invalid(text, "matches \(found.count) resources", "use a more specific name, such as \(some)")
         }
         if found.isEmpty, text.count(where: { $0 == ":" }) == 1, text.first?.isLetter == true {
             throw APIError(

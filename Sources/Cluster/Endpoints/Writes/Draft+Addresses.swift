@@ -30,7 +30,7 @@ extension Draft {
                 throw APIError(
                     403, "forbidden", "Permission denied",
                     "\(caller.name) may not use \(address) at \(port.path), which leads out of the tenant: ask an "
-                        + "operator to add it to granted of that port. An snat rule for other ports needs outPort")
+                        + "operator to add it to that port's granted list. An snat rule for other ports needs outPort")
             }
         }
     }

@@ -49,7 +49,7 @@ extension Draft {
         guard growth > 0, case let usage = state.tenants[tenant].quotaBytes + growth, usage > quota else { return }
         let problem = Problem(
             "tenant \(tenant)", "its storage quota is \(quota) bytes, and this change needs \(usage)",
-            remedy: "shorten long lists, or ask an operator to raise entries in limits of the tenant")
+            remedy: "shorten long lists, or ask an operator to raise entries in the tenant's limits")
         throw APIError(409, "over-limit", "Over a limit", "\(problem.object): \(problem.reason)", problems: [problem])
     }
 
@@ -74,7 +74,7 @@ extension APIError {
     ) -> APIError {
         let problem = Problem(
             "tenant \(tenant)", "the limit \(limit.rawValue) is \(most), and this change needs \(usage)",
-            remedy: "\(remedy), or ask an operator to raise it in limits of the tenant")
+            remedy: "\(remedy), or ask an operator to raise it in the tenant's limits")
         return APIError(409, "over-limit", "Over a limit", "\(problem.object): \(problem.reason)", problems: [problem])
     }
 }

@@ -14,7 +14,7 @@ extension Draft {
         for kind in ObjectKind.all where kind.naming != .plain && kinds.contains(kind == Port.kind) {
             for other in topology.keys(of: kind) {
                 guard let key = hashes[Self.hash(other)] else { continue }
-                throw .invalid(key.label, "has a name that hosts can't tell from another", "choose another name")
+                throw .invalid(key.label, "has a name whose hash collides with another name", "choose another name")
             }
         }
     }

@@ -94,7 +94,7 @@ extension Draft {
         let before = old(former)
         // The addresses of a leg become routes of its host.
         if before?.as(Port.self)?.owner == HostLeg.owner { return "the host's attachment" }
-        if before?.content.ownership.owner == KubernetesCluster.owner { return "what Kubernetes manages" }
+        if before?.content.ownership.owner == KubernetesCluster.owner { return "objects that Kubernetes manages" }
         if key.kind == Bridge.kind, topology.kubernetesCluster(of: key.path.tenant)?.bridge == key.path,
             before?.as(Bridge.self)?.networks != new(key)?.as(Bridge.self)?.networks
         {
@@ -102,7 +102,7 @@ extension Draft {
         }
         guard let after = new(key) else { return before?.reservedDeletion }
         if let change = after.reservedChange(from: before) { return change }
-        return bypassesVLANs(after, before) ? "frames for a port whose VLANs an operator has set" : nil
+        return bypassesVLANs(after, before) ? "mirrors or service chains that send to a port whose VLANs an operator has set" : nil
     }
 
     /// Whether a new mirror or service sends to a bound port in VLANs that it doesn't carry. Their frames keep the tags that

@@ -14,7 +14,7 @@ extension Draft {
         guard let record = state.changeLog[revision],
             call.caller.tenant == nil || all.contains(where: { $0.key.tenant == call.caller.tenant })
         else {
-            throw APIError(.notFound, [Problem(name, "isn't in the history", remedy: "selvage history lists what is")])
+            throw APIError(.notFound, [Problem(name, "isn't in the history", remedy: "selvage history lists the revisions")])
         }
         // Before anything names an object of another tenant.
         if let tenant = call.caller.tenant, all.contains(where: { $0.key.tenant != tenant }) {
@@ -24,11 +24,11 @@ extension Draft {
         try call.mayWrite(call.caller.tenant ?? all.first?.key.tenant)
         guard !all.isEmpty, record.events.allSatisfy({ $0.kind == ReleasedText.revisionEventKind }) else {
             throw APIError.invalid(
-                name, "is no change of the topology alone", "use selvage cluster for keys and members")
+                name, "isn't a topology-only change", "use selvage cluster for keys and members")
         }
         guard !record.author.principal.isNode, !all.contains(where: { $0.key.tenant == NeutronResource.tenant })
         else {
-            throw APIError.invalid(name, "was made by a node, or for OpenStack", "take it back where it began")
+            throw APIError.invalid(name, "was made by a node, or for OpenStack", "undo it with the tool that requested it")
         }
         if record.author.principal.isKubernetes {
             throw APIError.invalid(name, "was made for Kubernetes", "change the resource there")

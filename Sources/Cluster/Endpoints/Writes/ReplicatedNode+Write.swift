@@ -79,7 +79,7 @@ extension ReplicatedNode {
         for host in answer.unreachable where reasons[host] == nil {
             let zones = replica.withState { $0.topology.hosts[host]?.tunnelAddresses } ?? [:]
             guard zones.keys.contains(where: switching.keys.contains) else { continue }
-            reasons[host] = "its node may have missed the last step: start it, or mend its network"
+            reasons[host] = "its node may have missed the last step: start it, or fix its network"
         }
         if reasons.isEmpty { return answer }
         answer.reasons = reasons
