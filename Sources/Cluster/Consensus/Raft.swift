@@ -195,7 +195,7 @@ package struct Raft: Sendable {
         case .closed(let to): closed(to, &effects)
         case .installed(let info): installed(info, &effects)
         case .compact(let index): compact(index, &effects)
-        case .diskFailed: stop("the disk of the log failed", &effects)
+        case .diskFailed: stop("the disk that holds the Raft log failed", &effects)
         case .halt(let reason): stop(reason, &effects)
         }
         settle(&effects)

@@ -122,7 +122,7 @@ package enum Founding {
             } ?? "a node"
         return NodeError(
             "\(directory.path): it already belongs to \(who)",
-            "name another directory with --data, or remove this one if that node was removed from its cluster")
+            "specify another directory with --data, or remove this one if that node was removed from its cluster")
     }
 
     // MARK: - Joining
@@ -202,10 +202,10 @@ package enum Founding {
         }
         let reason = "no node of the cluster let this host join: \(failures.joined(separator: "; "))"
         if sawExpiredCertificate {
-            let made = token.made.map { ", and the cluster's showed \(rfc3339($0)) when it made the token" } ?? ""
+            let made = token.made.map { ", and the cluster's clock showed \(rfc3339($0)) when it created the token" } ?? ""
             throw NodeError(
                 "\(reason); the clock of this host shows \(rfc3339(wallSeconds()))\(made)",
-                "set the wrong clock; if both are right, selvage cluster status on a node names the remedy")
+                "correct the clock that is wrong; if both are right, run selvage cluster status on a node")
         }
         throw NodeError(
             reason, "check that \(token.addresses.joined(separator: " or ")) can be reached from here",

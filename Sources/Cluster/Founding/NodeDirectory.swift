@@ -108,7 +108,7 @@ package struct NodeDirectory: Sendable {
         guard let bytes = try Files.read(identityFile) else {
             throw NodeError(
                 "\(path): there is no node in this directory",
-                "selvage cluster init founds a cluster, selvage cluster join TOKEN joins one")
+                "selvage cluster init creates a cluster, selvage cluster join TOKEN joins one")
         }
         do {
             let identity = try JSONDecoder().decode(Identity.self, from: Data(bytes))
@@ -116,7 +116,7 @@ package struct NodeDirectory: Sendable {
             return identity
         } catch {
             throw NodeError(
-                "\(identityFile): can't be read", "restore it from a copy, or remove the node and join anew")
+                "\(identityFile): can't be read", "restore it from a backup, or remove the node and join again")
         }
     }
 
@@ -136,7 +136,7 @@ package struct NodeDirectory: Sendable {
         let key = try PrivateKey(pem: try text(isKeyWaiting ? keyFile + ".next" : keyFile))
         guard certificate.isFor(key) else {
             throw NodeError(
-                "\(certificateFile) is not for the key in \(keyFile)", "restore both from one copy, or join anew")
+                "\(certificateFile) doesn't match the key in \(keyFile)", "restore both from the same backup, or join again")
         }
         return (certificate, key)
     }
@@ -174,7 +174,7 @@ package struct NodeDirectory: Sendable {
 
     private func text(_ file: String) throws -> String {
         guard let bytes = try Files.read(file) else {
-            throw NodeError("\(file) is missing", "restore it from a copy, or remove the node and join anew")
+            throw NodeError("\(file) is missing", "restore it from a backup, or remove the node and join again")
         }
         return String(decoding: bytes, as: UTF8.self)
     }

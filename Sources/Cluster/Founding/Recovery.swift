@@ -131,7 +131,7 @@ extension Founding {
         lifetime: Int64 = certificateLifetime
     ) throws -> Recovered {
         guard !directory.isInUse else {
-            throw NodeError("\(directory.path): it already belongs to a node", "name another directory with --data")
+            throw NodeError("\(directory.path): it already belongs to a node", "specify another directory with --data")
         }
         let (state, summary) = try SnapshotFile.decode(snapshot)
         if let address = node.tunnelAddress.flatMap({ IPAddress($0) }),

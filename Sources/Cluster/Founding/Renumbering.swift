@@ -42,7 +42,7 @@ package struct Renumbering: Sendable, Equatable {
                 }
                 guard known.tunnels[zone].flatMap({ IPAddress($0) })?.family == address.family else {
                     throw NodeError(
-                        "\(address) is of another family than the tunnels of \(name) in zone \(zone)",
+                        "\(address) is in a different address family than the tunnels of \(name) in zone \(zone)",
                         "keep the family; a manifest changes it for all hosts at once")
                 }
                 change.tunnels[zone] = address.description
@@ -57,7 +57,7 @@ package struct Renumbering: Sendable, Equatable {
                 "\(name) and \(holder) would both have \(collision.address)",
                 recorded.hosts[holder]?.peer == ""
                     ? "choose another address, or first: selvage delete host \(holder)"
-                    : "correct it, or name the other address of \(holder) too")
+                    : "correct it, or specify the new address of \(holder) too")
         }
         return changes
     }

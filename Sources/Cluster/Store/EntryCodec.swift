@@ -51,7 +51,7 @@ enum EntryCodec {
                 let id = NodeID(try reader.number())
                 let code: UInt8 = try reader.number()
                 guard let role = Members.Role(rawValue: code) else {
-                    throw MalformedBytes("a member of role \(code), which a later version wrote")
+                    throw MalformedBytes("a member with role \(code), which a later version wrote")
                 }
                 list.append(.init(id, role))
             }

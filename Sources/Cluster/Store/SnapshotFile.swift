@@ -48,13 +48,13 @@ package enum SnapshotFile {
     /// Verifies the first bytes and the checksum, which all versions have. Returns a reader of the bytes between them.
     static func open(_ bytes: [UInt8]) throws(StoreError) -> ByteReader {
         guard bytes.count > magic.count + sumLength, bytes.starts(with: magic) else {
-            throw .malformed("snapshot: this isn't a snapshot of Selvage")
+            throw .malformed("snapshot: this isn't a Selvage snapshot")
         }
         let end = bytes.count - sumLength
         let sum = Array(bytes[end...])
         let content = Array(bytes[..<end])
         guard Cryptography.sha256(content) == sum else {
-            throw .malformed("snapshot: its checksum is wrong; the file is cut off or damaged")
+            throw .malformed("snapshot: its checksum is wrong; the file is truncated or damaged")
         }
         return ByteReader(content, from: magic.count)
     }
@@ -87,7 +87,7 @@ package enum SnapshotFile {
             for _ in 0..<count { try state.take(code: try reader.number(), try reader.data()) }
             try reader.finish()
             guard state.applied == position, state.members == members else {
-                throw MalformedBytes("its head doesn't match its rows")
+                throw MalformedBytes("its header doesn't match its rows")
             }
             return (
                 state,

@@ -63,7 +63,7 @@ package final class StateStore {
                 } catch {
                     failure = .malformed(
                         "row \(row.text(2)) of \(database.path): \(error)\n    run the version that wrote it; "
-                            + "if that is this one, delete the file: the node builds it again")
+                            + "if that is this one, delete the file: the node rebuilds it")
                     return false
                 }
             }

@@ -59,7 +59,7 @@ package enum StoreError: Error, Sendable, Equatable, CustomStringConvertible {
             "\(reason)\n    remove this member, wipe its directory and let it join again"
         case .inUse(let path): "\(path) is in use: another node runs on this directory, or a program has it locked"
         case .version(let path, let found, let known):
-            "\(path) is of format \(found), this version knows \(known): run the version that wrote it"
+            "\(path) has format \(found), but this version supports \(known): run the version that wrote it"
         case .corrupt(let path, let index, let reason):
             """
             \(path): entry \(index) can't be used: \(reason)

@@ -95,13 +95,13 @@ struct MemberWatch {
         if let own = record.own { return own }
         guard record.stuck >= stuckRounds else { return nil }
         return Shortfall(
-            node: member.id, cause: "\(name) answers, but has stored none of the latest changes for \(record.stuck) s",
-            remedy: "check its disk, and the MTU on its way to \(leader); selvage status --host \(name) may show more")
+            node: member.id, cause: "\(name) responds, but has stored none of the latest changes for \(record.stuck) s",
+            remedy: "check its disk, and the MTU of the path to \(leader); selvage status --host \(name) may show more")
     }
 
     static func unanswered(_ id: NodeID, name: String, leader: String) -> Shortfall {
         Shortfall(
-            node: id, cause: "heartbeats of \(leader) reach \(name), but large packets don't pass both ways",
+            node: id, cause: "heartbeats from \(leader) reach \(name), but large packets don't pass both ways",
             remedy: "check the MTU of both hosts and of the switches between them; selvage doctor tests it")
     }
 }

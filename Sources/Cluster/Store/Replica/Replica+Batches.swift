@@ -133,7 +133,7 @@ extension Replica {
         if let trouble = diskTrouble { return submission.answer.fail(.refused(trouble.cause, trouble.remedy)) }
         // The cluster must not record a start that the disk lacks: the next start would pass for a restore.
         guard logWriter.isStartStored else {
-            return submission.answer.fail(.refused("this node waits for its disk", "try again, or ask another node"))
+            return submission.answer.fail(.refused("this node's disk is stalled", "try again, or use another node"))
         }
         submissions[submission.serial] = submission
         sendToLeader(submission.serial)

@@ -16,7 +16,7 @@ extension Replica {
         if isUpgrade { return nil }
         return .refused(
             "the cluster's upgrade isn't finished, and this change needs it",
-            "selvage cluster upgrade finishes it; afterwards no node can go back to the version before")
+            "selvage cluster upgrade finishes it; afterwards no node can be downgraded")
     }
 
     /// Makes a command of this node.

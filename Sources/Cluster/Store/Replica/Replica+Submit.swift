@@ -71,7 +71,7 @@ extension Replica {
         guard bytes.count <= StoreLimits.commandBytes else {
             forget(session.serial)
             throw StoreRefusal.refused(
-                "the change has \(bytes.count) bytes, \(StoreLimits.commandBytes) at most",
+                "the change has \(bytes.count) bytes, but the limit is \(StoreLimits.commandBytes)",
                 "split it into smaller changes")
         }
         // No node can skip an entry, so one that can't be decoded would stop them all for good.
@@ -163,12 +163,12 @@ extension Replica {
         case .changing: .changing
         case .noVoters: .refused("the cluster would have no voters", "keep at least one voter")
         case .notVoter:
-            .refused("it isn't a voter, or leads already", "choose another voter; selvage cluster list shows them")
+            .refused("it isn't a voter, or is already the leader", "choose another voter; selvage cluster list shows them")
         case .stopped: .stopped("it stopped")
         case .unsupportedCommand:
             .refused("a node's version doesn't support this change", "upgrade all nodes, then selvage cluster upgrade")
         case .forbidden:
-            .refused("only voters may make this change", "ask a voter instead: selvage cluster list shows them")
+            .refused("only voters may make this change", "use a voter instead: selvage cluster list shows them")
         }
     }
 
@@ -196,7 +196,7 @@ extension Replica {
     /// The reason for a missing leader, with the members that can't be reached.
     var whyNoLeader: String {
         let missing = raft.members.all.filter { $0 != raft.id && !transport.isConnected($0) }
-        if missing.isEmpty { return raft.status.leader == nil ? "there is no leader" : "the leader does not answer" }
+        if missing.isEmpty { return raft.status.leader == nil ? "there is no leader" : "the leader does not respond" }
         let list = missing.map { id in
             "\(transport.name(of: id))\(transport.failure(of: id).map { " (\($0))" } ?? "")"
         }

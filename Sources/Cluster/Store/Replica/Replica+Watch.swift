@@ -84,18 +84,21 @@ extension Replica {
         case .unwritable(let reason):
             return Alarm(
                 .unwritable, "\(name) can't write to its disk: \(reason)",
-                remedy: "free space or inodes in \(directory), or mount it writable; the node then goes on by itself")
+                remedy: "free space or inodes in \(directory), or mount it writable; the node then resumes automatically")
         case .hanging(let seconds):
             return Alarm(
                 .slowDisk, "a write to the disk of \(name) hasn't returned for \(seconds) s",
-                remedy: "check the disk of \(directory) (dmesg, iostat); the node goes on by itself when it answers")
+                remedy: "check the disk of \(directory) (dmesg, iostat); the node resumes when the disk responds")
         }
     }
 
     private var restoreAlarm: Alarm? {
         guard raft.isRestored, stopReason == nil else { return nil }
         let cause =
-            "the disk of \(name) is older than what it has acknowledged, so it doesn't count until it has caught up"
+            """
+            the disk of \(name) is older than what it has acknowledged, so the node doesn't count toward the \
+            quorum until it has caught up
+            """
         if raft.status.leader != nil {
             return Alarm(
                 .rollback, cause, remedy: "wait; if the leader's version is older than 0.4: selvage cluster transfer")
@@ -211,10 +214,10 @@ extension Replica {
         let spare = voters.count - lost.count - (voters.count / 2 + 1)
         let outlook =
             spare > 0
-            ? "only \(spare) more may fail" : spare == 0 ? "the next failure stops all changes" : "changes stop"
+            ? "only \(spare) more may fail" : spare == 0 ? "the next failure stops all changes" : "no changes are possible"
         return Alarm(
             .reserve,
-            "\(voters.count - lost.count) of \(voters.count) voters work, so \(outlook) "
+            "\(voters.count - lost.count) of \(voters.count) voters are healthy, so \(outlook) "
                 + "(\(lost.map(\.cause).joined(separator: "; ")))", remedy: first.remedy)
     }
 
@@ -243,15 +246,15 @@ extension Replica {
     }
 
     private var leaderAlarm: Alarm {
-        let cause = "\(name) has no leader, so it learns of no changes"
+        let cause = "\(name) has no leader, so it receives no changes"
         let missing = raft.members.voters.filter { $0 != id && !transport.isConnected($0) }.map(transport.name(of:))
         if missing.isEmpty, let own = ownShortfall {
             return Alarm(.leader, "\(cause): \(own.cause)", remedy: own.remedy)
         }
         guard !missing.isEmpty else {
             return Alarm(
-                .leader, "\(cause): the voters elect none, or don't reach it at \(configuration.address)",
-                remedy: "check that address and its firewall; selvage status on the voters shows their trouble")
+                .leader, "\(cause): the voters can't elect one, or can't reach this node at \(configuration.address)",
+                remedy: "check that address and its firewall; selvage status on the voters shows their problems")
         }
         return Alarm(
             .leader, "\(cause): it can't reach the voters \(missing.joined(separator: ", "))",

@@ -207,7 +207,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         stateApplier.close()
         let deadline = ContinuousClock.now + .seconds(StoreLimits.syncSeconds)
         for thread in [logWriter.thread, stateApplier.thread] where !(await thread.join(until: deadline)) {
-            log.warning("the disk of \(configuration.directory) doesn't answer: stopping without it")
+            log.warning("the disk of \(configuration.directory) isn't responding: stopping without waiting for it")
         }
         snapshots.stop()
     }
@@ -323,7 +323,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         // Raft stops by itself only if two members disagree on what was decided.
         let remedy =
             haltRemedy
-            ?? "its history isn't the cluster's, as after disks were restored: "
+            ?? "its log has diverged from the cluster's, for example after a disk restore: "
             + "selvage cluster remove \(transport.name(of: id)), then empty its directory and let it join again"
         stopReason = "\(reason): \(remedy)"
         alarms.raise(Alarm(.stopped, "this node no longer takes part in the cluster: \(reason)", remedy: remedy))

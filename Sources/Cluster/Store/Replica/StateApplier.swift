@@ -238,7 +238,7 @@ final class StateApplier: Sendable {
                 try store.write(state)
                 try store.open?.makeDurable()
             }
-            store.failure = .malformed("use of a state that is closed")
+            store.failure = .malformed("use of a closed state database")
             store.open = nil
             outlets.withLock { $0 = nil }
         }

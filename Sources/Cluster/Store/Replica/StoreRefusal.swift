@@ -23,15 +23,15 @@ package enum StoreRefusal: Error, Sendable, Equatable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .noQuorum(let why):
-            "no quorum: \(why)\n    nothing was changed; reads with --stale and forwarding go on"
+            "no quorum: \(why)\n    nothing was changed; forwarding and reads with --stale still work"
         case .busy: "too many requests at once\n    nothing was changed; try again"
         case .unknownOutcome:
-            "no answer came in time\n    the change may still take effect: check before you try again"
+            "the request timed out\n    the change may still take effect: check before you try again"
         case .unreachable(let node, let why):
             "\(node) can't be reached: \(why)\n    check that its node is running; selvage cluster list shows which nodes are up"
         case .remote(let node, let why): "\(node): \(why)"
         case .stopped(let why): "this node no longer takes part in the cluster: \(why)"
-        case .changing: "another change of members is in progress\n    nothing was changed; try again in a moment"
+        case .changing: "another membership change is in progress\n    nothing was changed; try again in a moment"
         case .refused(let why, let remedy): "refused: \(why)\n    \(remedy)"
         }
     }

@@ -70,7 +70,7 @@ struct StoredFiles {
         guard Files.size(statePath) > 0 else { return }
         do throws(StoreError) { try loadState() } catch {
             guard error.isDamage else { throw error }
-            Log.raft.warning("\(error): the file is set aside as state.db.damaged, and built again")
+            Log.raft.warning("\(error): renaming the file to state.db.damaged and rebuilding it")
             Files.setAside(database: statePath)
         }
     }
@@ -122,7 +122,7 @@ struct StoredFiles {
         // A state holds only committed entries. So it comes from a snapshot, and the log's entries were never committed.
         guard state.applied.term > term else {
             throw .mismatch(
-                "entry \(state.applied.index) is of term \(state.applied.term) in the state and \(term) in the log")
+                "entry \(state.applied.index) has term \(state.applied.term) in the state and \(term) in the log")
         }
         continueAfterState()
     }

@@ -41,7 +41,7 @@ extension ClusterState {
     /// - Parameter decoded: the entry's command, if the caller has it already.
     package mutating func apply(_ entry: Entry, decoded: Transaction? = nil) throws(MalformedBytes) -> Applied {
         guard entry.index == self.applied.index + 1 else {
-            throw MalformedBytes("entry \(entry.index) behind entry \(self.applied.index)")
+            throw MalformedBytes("entry \(entry.index) out of order after entry \(self.applied.index)")
         }
         var applied = Applied(position: entry.position)
         switch entry.content {
@@ -68,8 +68,8 @@ extension ClusterState {
                 .sessionExpired,
                 [
                     Problem(
-                        "the change", "was asked for too long ago to know whether it was made",
-                        remedy: "look whether it was, then try again")
+                        "the change", "was requested too long ago to know whether it was applied",
+                        remedy: "check whether it took effect before you try again")
                 ])
             return
         case .new: break
@@ -186,8 +186,8 @@ extension ClusterState {
         guard !change.objects.all.isEmpty else { return nil }
         for case .atMost(let most, let limit, let tenant) in transaction.preconditions
         where topology.usage(limit, of: tenant) > most {
-            let reason = "the limit \(limit.rawValue) was reached meanwhile"
-            return .failed(.conflict, [Problem("tenant \(tenant)", reason, remedy: "decide again")])
+            let reason = "a concurrent change used up the quota \(limit.rawValue)"
+            return .failed(.conflict, [Problem("tenant \(tenant)", reason, remedy: "try again")])
         }
         let difference = TopologyDifference(change.objects.all)
         var problems = Array(topology.problems(after: difference, isUndo: change.isUndo).prefix(Self.problemLimit))
@@ -261,7 +261,7 @@ extension ClusterState {
             let reason =
                 switch (found, revision) {
                 case (0, _): "does not exist any more"
-                case (_, 0): "exists already, since revision \(found)"
+                case (_, 0): "already exists, since revision \(found)"
                 default: "was changed at revision \(found), after \(revision)"
                 }
             return Problem(key.name, reason, remedy: "read it again, then decide again")
@@ -319,7 +319,7 @@ extension ClusterState {
             .invalid,
             [
                 Problem(
-                    key.name, "is a \(kind) already",
+                    key.name, "is already a \(kind)",
                     remedy: "bridges and routers of a tenant share one set of names: choose another")
             ])
     }
@@ -359,6 +359,6 @@ extension ClusterState {
     func unknownNode(_ id: NodeID) -> Outcome {
         .failed(
             .notFound,
-            [Problem("node \(id)", "is none of this cluster", remedy: "selvage cluster list shows which there are")])
+            [Problem("node \(id)", "doesn't belong to this cluster", remedy: "selvage cluster list shows the nodes")])
     }
 }

@@ -13,7 +13,7 @@ extension ClusterState {
     mutating func addClient(_ client: ClientRecord, _ time: Int64, _ change: inout Change) -> Outcome? {
         dropClients(&change) { $0.notAfter < time - ClusterState.clientRecordMargin }
         // Issuing must never undo a revocation.
-        guard clients[client.serial] == nil else { return refuse(client, "exists already", "issue it again") }
+        guard clients[client.serial] == nil else { return refuse(client, "already exists", "issue it again") }
         guard clients.count < ClusterState.clientLimit else { return tooManyClients(client) }
         var client = client
         client.issued = .init(time: time, caller: change.caller)
@@ -45,8 +45,8 @@ extension ClusterState {
 
     private func tooManyClients(_ client: ClientRecord) -> Outcome {
         refuse(
-            client, "the cluster has records of \(clients.count) client certificates already",
-            "wait until some expire, or end all: selvage cluster certs --rotate")
+            client, "the cluster already has records of \(clients.count) client certificates",
+            "wait until some expire, or invalidate all of them: selvage cluster certs --rotate")
     }
 
     private func refuse(_ client: ClientRecord, _ reason: String, _ remedy: String) -> Outcome {

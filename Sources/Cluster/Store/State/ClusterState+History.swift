@@ -19,8 +19,8 @@ package struct Trial: Sendable, Equatable {
 
     package static func absence(at revision: UInt64) -> Problem {
         Problem(
-            "revision \(revision)", "was confirmed or taken back already, or needs no confirmation",
-            remedy: "selvage history shows what became of it"
+            "revision \(revision)", "was already confirmed or rolled back, or needs no confirmation",
+            remedy: "selvage history shows its status"
         )
     }
 
@@ -40,7 +40,7 @@ extension ClusterState {
         if change.objects.all.isEmpty { return nil }
         guard trials.values.count(where: { $0.tenant == trial.tenant }) < Trial.most else {
             let problem = Problem(
-                "the change", "\(Trial.most) others aren't confirmed yet",
+                "the change", "\(Trial.most) other changes aren't confirmed yet",
                 remedy: "confirm or undo them; selvage history marks them")
             return .failed(.refused, [problem])
         }

@@ -28,7 +28,7 @@ extension ClusterState {
                 .notFound,
                 [
                     Problem(
-                        pool, "router \(path) translates nothing", remedy: "give it nat rules, or lease no ports of it")
+                        pool, "router \(path) doesn't use NAT", remedy: "add nat rules before leasing its SNAT ports")
                 ])
         }
         var list = leases[pool] ?? []
@@ -40,7 +40,7 @@ extension ClusterState {
                 [
                     Problem(
                         pool, "all \(blocks.count) blocks are taken",
-                        remedy: "give blocks back, or make the pool larger")
+                        remedy: "release blocks, or make the pool larger")
                 ])
         }
         touch(.lease(pool), &change)

@@ -41,7 +41,7 @@ extension ClusterState {
                     .refused,
                     [
                         Problem(
-                            "tokens", "there are \(tokens.count) already", remedy: "take some back, or let them end")
+                            "tokens", "there are \(tokens.count) already", remedy: "revoke some, or wait until they expire")
                     ])
             }
             touch(.token(token.id), &change)
@@ -66,7 +66,7 @@ extension ClusterState {
             if let known = stateKeys[key.number], known.fingerprint != key.fingerprint {
                 return .failed(
                     .refused,
-                    [Problem("state key \(key.number)", "is another secret's", remedy: "use a number that is free")])
+                    [Problem("state key \(key.number)", "is already used by another secret", remedy: "use a number that is free")])
             }
             // Only one key encrypts at a time.
             if key.state == .active {
@@ -83,7 +83,7 @@ extension ClusterState {
             touch(.stateKey(number), &change)
             stateKeys[number] = nil
         case .deleteAuthority(let fingerprint):
-            guard authorities[fingerprint] != nil else { return noSuch("authority", fingerprint) }
+            guard authorities[fingerprint] != nil else { return noSuch("CA", fingerprint) }
             touch(.authority(fingerprint), &change)
             authorities[fingerprint] = nil
             dropClients(&change) { $0.authority == fingerprint }
@@ -118,7 +118,7 @@ extension ClusterState {
     }
 
     private func noSuch(_ what: String, _ name: String) -> Outcome {
-        .failed(.notFound, [Problem("\(what) \(name)", "there is no such \(what)", remedy: "list which there are")])
+        .failed(.notFound, [Problem("\(what) \(name)", "there is no such \(what)", remedy: "list the existing ones")])
     }
 
     private func wasRemoved(_ node: NodeRecord) -> Outcome {
@@ -157,7 +157,7 @@ extension ClusterState {
             .refused,
             [
                 Problem(
-                    node.name, "is the name of node \(other.id) already",
+                    node.name, "is already the name of node \(other.id)",
                     remedy:
                         "if that node is gone for good, remove it first (selvage cluster remove \(node.name)); else choose another name"
                 )
@@ -170,10 +170,10 @@ extension ClusterState {
         func refuse(_ reason: String) -> Outcome {
             .failed(
                 .refused,
-                [Problem("token \(tokenID)", reason, remedy: "make a new one: selvage cluster token")])
+                [Problem("token \(tokenID)", reason, remedy: "create a new one: selvage cluster token")])
         }
-        guard var token = tokens[tokenID], token.secretHash == hash else { return refuse("is none of this cluster") }
-        guard token.expires >= time else { return refuse("ended \(time - token.expires) s ago") }
+        guard var token = tokens[tokenID], token.secretHash == hash else { return refuse("doesn't belong to this cluster") }
+        guard token.expires >= time else { return refuse("expired \(time - token.expires) s ago") }
         // A node that missed the answer repeats its request unchanged. A node that has started (epoch above 0) received it.
         if token.usedBy.contains(node.id), let known = nodes[node.id], known.name == node.name, known.epoch == 0,
             known.peerAddress == node.peerAddress, known.apiAddress == node.apiAddress
@@ -182,7 +182,7 @@ extension ClusterState {
         }
         if token.isExhausted {
             return refuse(
-                "was used already, by " + (token.isReusable ? "\(token.uses) nodes" : "node \(token.usedBy[0])"))
+                "was already used by " + (token.isReusable ? "\(token.uses) nodes" : "node \(token.usedBy[0])"))
         }
         // A member that has started is never replaced. Logs of older formats lack this check, and must replay unchanged.
         if format >= Transaction.reusableTokenFormat, let known = nodes[node.id], known.epoch > 0 {
@@ -198,7 +198,7 @@ extension ClusterState {
                 .refused,
                 [
                     Problem(
-                        node.name, "runs version \(node.version), which is older than what this cluster writes",
+                        node.name, "runs version \(node.version), which is too old for this cluster's data format",
                         remedy: "install the version of the other nodes there: selvage cluster list shows it")
                 ])
         }
@@ -228,7 +228,7 @@ extension ClusterState {
             .refused,
             [
                 Problem(
-                    node.name, "is the only voter: without it the cluster could not agree on anything",
+                    node.name, "is the only voter: without it the cluster could not commit any change",
                     remedy: "let another node join or promote one first")
             ])
     }

@@ -94,8 +94,11 @@ package struct ClusterState: Sendable {
         if behind.isEmpty { return nil }
         return (
             behind.map { "\($0.name) runs version \($0.version)" }.joined(separator: ", ")
-                + ", which doesn't know this change",
-            "upgrade \(behind.map(\.name).joined(separator: ", ")), or remove what is gone for good; then selvage cluster upgrade"
+                + ", which doesn't support this change",
+            """
+            upgrade \(behind.map(\.name).joined(separator: ", ")), or remove nodes that are permanently lost; \
+            then selvage cluster upgrade
+            """
         )
     }
 

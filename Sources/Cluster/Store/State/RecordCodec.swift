@@ -93,7 +93,7 @@ extension ByteReader {
     mutating func node() throws(MalformedBytes) -> NodeRecord {
         let id = NodeID(try number())
         let name = try text()
-        guard let role = NodeRecord.Role(rawValue: try number()) else { throw MalformedBytes("a node of no role") }
+        guard let role = NodeRecord.Role(rawValue: try number()) else { throw MalformedBytes("a node with an unknown role") }
         return NodeRecord(
             id: id, name: name, role: role, peerAddress: try text(), apiAddress: try text(), version: try text(),
             format: try number(), epoch: try longCount(), joined: try time(),
@@ -104,7 +104,7 @@ extension ByteReader {
         var token = JoinToken(id: try text(), secretHash: try data(), expires: try time(), role: nil)
         let code: UInt8 = try number()
         if code != 0 {
-            guard let role = NodeRecord.Role(rawValue: code) else { throw MalformedBytes("a token of no role") }
+            guard let role = NodeRecord.Role(rawValue: code) else { throw MalformedBytes("a token with an unknown role") }
             token.role = role
         }
         let user: UInt64 = try number()
@@ -125,7 +125,7 @@ extension ByteReader {
         let number: UInt8 = try number()
         let fingerprint = try text()
         guard let state = StateKeyRecord.State(rawValue: try self.number()) else {
-            throw MalformedBytes("a key of no state")
+            throw MalformedBytes("a key with an unknown state")
         }
         return StateKeyRecord(number: number, fingerprint: fingerprint, state: state, since: try time())
     }
@@ -134,21 +134,21 @@ extension ByteReader {
         let fingerprint = try text()
         let certificate = try text()
         guard let state = AuthorityRecord.State(rawValue: try number()) else {
-            throw MalformedBytes("an authority of no state")
+            throw MalformedBytes("a CA with an unknown state")
         }
         return AuthorityRecord(fingerprint: fingerprint, certificate: certificate, state: state, notAfter: try time())
     }
 
     mutating func key() throws(MalformedBytes) -> AccessKey {
         let name = try text()
-        guard let role = AccessRole(try text()) else { throw MalformedBytes("a key of no role") }
+        guard let role = AccessRole(try text()) else { throw MalformedBytes("a key with an unknown role") }
         return AccessKey(name: name, role: role, secretHash: try data(), created: try time(), expires: try time())
     }
 
     mutating func outcome() throws(MalformedBytes) -> Outcome {
         let code: UInt8 = try number()
         if code == 0 { return .done(try longCount()) }
-        guard let failure = Outcome.Failure(rawValue: code) else { throw MalformedBytes("an outcome of no kind") }
+        guard let failure = Outcome.Failure(rawValue: code) else { throw MalformedBytes("an unknown kind of outcome") }
         return .failed(
             failure,
             try list { reader throws(MalformedBytes) in

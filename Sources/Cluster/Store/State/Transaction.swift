@@ -220,7 +220,7 @@ extension Transaction {
         var reader = ByteReader(bytes)
         let format: UInt8 = try reader.number()
         guard (Transaction.firstFormat...Transaction.format).contains(format) else {
-            throw MalformedBytes("a command of format \(format); this version knows up to \(Transaction.format)")
+            throw MalformedBytes("a command of format \(format); this version supports up to \(Transaction.format)")
         }
         session = SessionID(
             client: try reader.number(), serial: try reader.longCount(), floor: try reader.longCount())
@@ -387,7 +387,7 @@ extension Transaction.Operation {
             var host: Host?
             if try reader.flag() {
                 guard let record = try TopologyObject(from: &reader).as(Host.self) else {
-                    throw MalformedBytes("something else where a host belongs")
+                    throw MalformedBytes("another kind of object where a host is expected")
                 }
                 host = record
             }
@@ -407,7 +407,7 @@ extension Transaction.Operation {
         case 16:
             let pool = try reader.text()
             let (first, end): (UInt32, UInt32) = (try reader.number(), try reader.number())
-            guard first <= end else { throw MalformedBytes("blocks that end before they begin") }
+            guard first <= end else { throw MalformedBytes("an invalid block range") }
             self = .lease(
                 pool: pool, blocks: first..<end, count: try reader.number(), NodeID(try reader.number()))
         case 14:

@@ -32,7 +32,7 @@ final class InboundPeer: ChannelInboundHandler {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard let event = event as? TLSEstablished else { return context.fireUserInboundEventTriggered(event) }
         guard let identity = event.peer.flatMap({ PeerIdentity($0) }) else {
-            return end(context, "its certificate names no node")
+            return end(context, "its certificate has no node ID")
         }
         self.identity = identity
         validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
@@ -48,7 +48,7 @@ final class InboundPeer: ChannelInboundHandler {
         if isKnown, let hello {
             switch frame {
             case .pong: answerProbes(true)
-            case .hello, .welcome, .ping: end(context, "it doesn't use the protocol of nodes")
+            case .hello, .welcome, .ping: end(context, "it doesn't use the cluster protocol")
             default: transport.received(frame, from: hello.from)
             }
             return

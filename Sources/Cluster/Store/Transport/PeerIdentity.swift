@@ -52,7 +52,7 @@ package struct CertificateValidity: Sendable, Equatable {
 
     /// The reason for refusing a certificate that is outdated.
     static let outdated =
-        "the certificate has expired, and the node has had a later one: its directory is an old copy; "
+        "the certificate has expired, and the node was issued a newer one: its directory is an old copy; "
         + "remove the node, wipe its directory and let it join again"
 
     /// Whether other nodes refuse a node's certificate for its age.

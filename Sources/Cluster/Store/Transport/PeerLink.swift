@@ -235,7 +235,7 @@ final class PeerLink {
     func closeOutdated() {
         for index in lanes.indices where lanes[index].isReady {
             guard let validity = lanes[index].validity, !accepts(validity) else { continue }
-            fail(index, lanes[index].generation, LinkFailure("the certificate of this connection has ended"))
+            fail(index, lanes[index].generation, LinkFailure("the certificate of this connection has expired"))
             retryNow()
         }
     }
@@ -278,13 +278,13 @@ private final class LinkHandler: ChannelInboundHandler {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard let event = event as? TLSEstablished else { return context.fireUserInboundEventTriggered(event) }
         guard let peer = event.peer.flatMap({ PeerIdentity($0) }) else {
-            failure = LinkFailure("the other side isn't a node: its certificate names none")
+            failure = LinkFailure("the peer isn't a node: its certificate has no node ID")
             return context.close(promise: nil)
         }
         // The address may belong to another node by now.
         guard peer.node == link.id else {
             failure = LinkFailure(
-                "node \(peer.node) answers there instead of \(link.id): another node uses its address")
+                "node \(peer.node) responds there instead of \(link.id): another node uses its address")
             return context.close(promise: nil)
         }
         validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
@@ -299,7 +299,7 @@ private final class LinkHandler: ChannelInboundHandler {
         timer = context.eventLoop.scheduleTask(in: StoreLimits.helloTimeout) {
             let (handler, context) = bound.value
             if !handler.isWelcome {
-                handler.failure = LinkFailure("it does not answer")
+                handler.failure = LinkFailure("it does not respond")
                 context.close(promise: nil)
             }
         }
@@ -317,7 +317,7 @@ private final class LinkHandler: ChannelInboundHandler {
             return
         }
         guard case .welcome(let welcome) = frame else {
-            failure = LinkFailure("it doesn't use the protocol of nodes")
+            failure = LinkFailure("it doesn't use the cluster protocol")
             return context.close(promise: nil)
         }
         guard welcome.refusal.isEmpty else {
@@ -343,6 +343,6 @@ private final class LinkHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         timer?.cancel()
-        link.fail(index, generation, failure ?? LinkFailure("the connection ended"))
+        link.fail(index, generation, failure ?? LinkFailure("the connection was closed"))
     }
 }

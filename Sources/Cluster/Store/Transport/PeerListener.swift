@@ -123,11 +123,11 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             // The next attempt succeeds if this is the original after all.
             transport.callBack(id)
             return PeerRefusal.duplicateID.prefix
-                + "two hosts run as \(transport.name(of: id)), and the one at \(evidence.host ?? "its address") counts; "
-                + "on the other one: systemctl disable --now selvage"
+                + "two hosts run as \(transport.name(of: id)), and the one at \(evidence.host ?? "its address") is "
+                + "accepted; on the other one: systemctl disable --now selvage"
         case .outdated(let outdated):
             return outdated.refusal
-                + "; from version 0.4 on it catches up by itself, an older one has to be removed and join again"
+                + "; version 0.4 or later catches up automatically, an older node must be removed and rejoin"
         case .admit:
             for earlier in otherRuns(than: start, of: id) { earlier.close() }
             ledgers[id, default: StartLedger()].admit(start)

@@ -184,7 +184,10 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     func outdated(_ start: OutdatedStart, by id: NodeID) {
         guard start.latest >= epoch, let handler = onOutdatedStart.take() else { return }
         log.warning(
-            "\(name(of: id)) knows start \(start.latest) of this node, and this is start \(epoch): starting again"
+            """
+            \(name(of: id)) has seen start number \(start.latest) of this node, but the current one is \
+            \(epoch): restarting
+            """
         )
         handler(start)
     }
@@ -296,7 +299,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         let timer = loop.scheduleTask(in: timeout) { [self] in
             requests[number] = nil
             promise.fail(
-                StoreRefusal.unreachable(name(of: id), failure(of: id) ?? LinkFailure("it did not answer in time")))
+                StoreRefusal.unreachable(name(of: id), failure(of: id) ?? LinkFailure("it did not respond in time")))
         }
         requests[number] = (id, promise, timer)
         // Requests and responses may be large, so they must not delay heartbeats and votes.
@@ -317,7 +320,10 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
                 send(.response(number: number, isFailure: false, answer), to: id, .bulk)
             case .success(let answer):
                 let text =
-                    "the answer has \(answer.count) bytes, \(StoreLimits.responseBytes) at most: ask the node itself"
+                    """
+                    the response has \(answer.count) bytes, but the limit is \(StoreLimits.responseBytes): \
+                    query the node directly
+                    """
                 send(.response(number: number, isFailure: true, Array(text.utf8)), to: id, .bulk)
             case .failure(let error):
                 send(.response(number: number, isFailure: true, Array("\(error)".utf8)), to: id, .bulk)

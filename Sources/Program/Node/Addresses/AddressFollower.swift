@@ -123,7 +123,7 @@ struct AddressFollower: NodeService, Reconciler {
         for _ in 0..<2 where !hasMoved { hasMoved = await isReachable() }
         guard hasMoved else {
             replica.advertise(identity.peerAddress)
-            return "no node reaches it at \(own.peer)"
+            return "no node can reach it at \(own.peer)"
         }
         Log.cluster.warning(
             "the host has a new address: restarting the node",

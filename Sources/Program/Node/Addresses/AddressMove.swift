@@ -33,7 +33,7 @@ struct AddressMove {
 
     /// The reason why the move needs an operator.
     func obstacle(to new: IPAddress) -> String? {
-        if !hasKnownNIC { return "the host has other NICs than before, so it may be a clone" }
+        if !hasKnownNIC { return "the host's NICs have changed, so it may be a clone" }
         if !isEnabled { return "the node runs with --no-follow-address" }
         // Unencrypted tunnels trust whoever has the address, and anybody can relay a TCP connection.
         return isEncrypted || isLocal(new) ? nil : "unencrypted tunnels don't follow a host behind NAT"

@@ -77,7 +77,8 @@ struct LostAddressController: NodeService, Reconciler {
             Alarm(
                 .address, "\(name) no longer has its address \(gone.map(\.description).joined(separator: " and "))",
                 remedy:
-                    "unless the cluster follows the host within 30 s, put it back; or stop the node and run selvage cluster renumber "
-                    + "\(arguments.joined(separator: " ")), with all hosts that got other addresses"))
+                    "unless the cluster detects the new address within 30 s, restore the old one; or stop the "
+                    + "node and run selvage cluster renumber "
+                    + "\(arguments.joined(separator: " ")), listing every host whose address changed"))
     }
 }

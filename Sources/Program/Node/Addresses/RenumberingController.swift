@@ -65,7 +65,7 @@ struct RenumberingController: NodeService {
         guard isPending, !replica.alarms.all.contains(where: { $0.kind == .address && $0.subject == Self.subject })
         else { return }
         raise(
-            "no leader reaches it at \(file.current.peerAddress)",
+            "no leader can reach it at \(file.current.peerAddress)",
             remedy:
                 "start the other nodes; if an address is wrong, stop the node and run selvage cluster renumber again")
     }

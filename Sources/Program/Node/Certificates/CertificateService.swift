@@ -45,14 +45,14 @@ final class CertificateService: NodeService {
         router.handle(PeerCalls.caKey) { [self] fingerprint, node in
             // Any voter may have to sign. Other nodes never get the key.
             guard replica.state.nodes[node]?.role == .voter else {
-                throw StoreRefusal.refused("only voters get the authority's key", "promote the node")
+                throw StoreRefusal.refused("only voters get the CA key", "promote the node")
             }
             guard let key = try certificates.key(fingerprint) else { throw Certificates.noKey }
             return key
         }
         router.handle(PeerCalls.signCertificate) { [self] pem, node in
             guard let record = replica.state.nodes[node] else {
-                throw StoreRefusal.refused("node \(node) is none of this cluster", "let it join")
+                throw StoreRefusal.refused("node \(node) doesn't belong to this cluster", "join it first")
             }
             return try certificates.sign(.init(pem: pem), for: record, replica.state, now: replica.timeOfDay.now).pem()
         }
@@ -92,7 +92,7 @@ final class CertificateService: NodeService {
                 guard let key = try? await rpc.call(other.id, PeerCalls.caKey, record.fingerprint) else { continue }
                 try await certificates.keep(key, for: record)
                 Log.certificates.info(
-                    "received the key of authority \(record.fingerprint.prefix(16)) from \(other.name)")
+                    "received the key of CA \(record.fingerprint.prefix(16)) from \(other.name)")
                 break
             }
         }
@@ -125,7 +125,7 @@ final class CertificateService: NodeService {
         let isInstalled = try await certificates.renew { try await sign($0, record, state) }
         renewal.withLock { $0.signed(uptime: ClusterClock.uptime) }
         guard isInstalled else {
-            return Log.certificates.warning("kept the node's certificate: the voter's new one would end earlier")
+            return Log.certificates.warning("kept the node's certificate: the voter's new one would expire earlier")
         }
         try useCertificates()
         let end = rfc3339(certificates.record.notAfter)
@@ -142,7 +142,7 @@ final class CertificateService: NodeService {
             own.certificate = certificates.record
             return try certificates.sign(request, for: own, state, now: replica.timeOfDay.now)
         }
-        var failure: any Error = StoreRefusal.noQuorum("no voter answers")
+        var failure: any Error = StoreRefusal.noQuorum("no voter responds")
         // Any order, so that one voter that signs badly doesn't get every request.
         for node in state.nodes.values.shuffled() where node.role == .voter && node.id != replica.id {
             do {
@@ -174,7 +174,7 @@ final class CertificateService: NodeService {
         guard !ending.isEmpty else { return nil }
         return Alarm(
             .certificates,
-            "certificates end soon and do not renew themselves: \(ending.sorted().joined(separator: ", "))",
+            "certificates expire soon and aren't being renewed: \(ending.sorted().joined(separator: ", "))",
             remedy: "start these nodes and a majority of the voters, and see selvage status there")
     }
 
@@ -204,7 +204,7 @@ final class CertificateService: NodeService {
         let names = server.clients.withLock { $0 }.filter { !authority.hasSigned($0.value) }.keys.sorted()
         guard !names.isEmpty else { return nil }
         return Alarm(
-            .authority, "the client certificates of \(names.joined(separator: ", ")) end at \(rfc3339(end))",
+            .authority, "the client certificates of \(names.joined(separator: ", ")) expire at \(rfc3339(end))",
             remedy: "selvage cluster certs --issue NAME")
     }
 }

@@ -40,7 +40,7 @@ final class Certificates: Sendable {
         _ directory: NodeDirectory, _ identity: NodeDirectory.Identity, lifetime: Int64, thread: SerialThread
     ) throws {
         do { try directory.finishRenewal() } catch {
-            Log.certificates.warning("the renewed certificate isn't in place: \(error)")
+            Log.certificates.warning("the renewed certificate couldn't be installed: \(error)")
         }
         let (certificate, key) = try directory.credential()
         self.directory = directory
@@ -116,11 +116,11 @@ final class Certificates: Sendable {
         let key = try PrivateKey()
         let certificate = try await sign(try CertificateRequest(key: key, commonName: identity.name))
         guard certificate.isFor(key), PeerIdentity(certificate) == identity.peer else {
-            throw NodeError("the new certificate is not for this node", "report it: this is a fault of Selvage")
+            throw NodeError("the new certificate is not for this node", "report it: this is a bug in Selvage")
         }
         let old = current.withLock { $0 }
         guard let authority = old.trusted.first(where: { $0.hasSigned(certificate) }) else {
-            throw StoreRefusal.refused("this node doesn't know the signer's authority yet", "let it catch up")
+            throw StoreRefusal.refused("this node doesn't know the signing CA yet", "let it catch up")
         }
         if certificate.notAfter < old.certificate.notAfter, authority.hasSigned(old.certificate) { return false }
         try await thread.run { [directory] in try directory.write(certificate, key) }
@@ -155,7 +155,7 @@ final class Certificates: Sendable {
     func keep(_ key: [UInt8], for record: AuthorityRecord) async throws {
         let pem = String(decoding: key, as: UTF8.self)
         guard try Certificate(pem: record.certificate).isFor(try PrivateKey(pem: pem)) else {
-            throw NodeError("received a key that isn't the authority's", "report it: this is a fault of Selvage")
+            throw NodeError("received a key that doesn't match the CA", "report it: this is a bug in Selvage")
         }
         let file = directory.authorityKeyFile(record.fingerprint)
         try await thread.run { try Files.replace(file, key) }
@@ -230,5 +230,5 @@ final class Certificates: Sendable {
     }
 
     static let noKey = StoreRefusal.refused(
-        JoinRefusal.missingCAKey.rawValue, "ask a voter; selvage cluster list shows them")
+        JoinRefusal.missingCAKey.rawValue, "use a voter; selvage cluster list shows them")
 }

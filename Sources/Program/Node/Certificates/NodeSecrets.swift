@@ -30,7 +30,7 @@ package struct NodeSecrets {
     /// Describes the secrets that a node knows.
     package func describe(_ node: NodeRecord) -> [SecretAnswer] {
         var secrets: [SecretAnswer] = []
-        let key = "the key of the certificate authority, with which anybody can become an operator"
+        let key = "the key of the certificate authority, which grants operator access"
         if !authorities(of: node).isEmpty {
             secrets.append(SecretAnswer(key, remedy: Self.rotation))
         } else if state.format < Transaction.callerFormat {
@@ -52,7 +52,7 @@ package struct NodeSecrets {
                 SecretAnswer(
                     "the secret of Nova's metadata service", remedy: "set a new one in Nova and in Neutron's driver"))
         }
-        secrets.append(SecretAnswer("the secret of the connection state", remedy: "the cluster replaces it by itself"))
+        secrets.append(SecretAnswer("the flow state secret", remedy: "the cluster rotates it automatically"))
         return secrets
     }
 
@@ -73,7 +73,7 @@ package struct NodeSecrets {
         let cause =
             "the key of the certificate authority \(certain.isEmpty ? "may be" : "is") known to removed nodes "
             + "(\(Self.list(certain + possible)))"
-        let end = isRotating ? "; a rotation ends when all nodes are up or removed" : ""
+        let end = isRotating ? "; a rotation finishes when all nodes are up or removed" : ""
         return Alarm(.removedAuthority, cause, remedy: Self.rotation + end)
     }
 

@@ -60,7 +60,7 @@ struct ExpectationController: NodeService, Reconciler {
             guard breach.isCertain else {
                 return Alarm(
                     .expectation, about: breach.subject, breach.text,
-                    remedy: "it isn't fully enforced: name fewer ports in it, or remove it")
+                    remedy: "it isn't fully enforced: select fewer ports in it, or remove it")
             }
             guard let own = remaining.first(where: { $0.expectation == breach.expectation }) else {
                 return Alarm(

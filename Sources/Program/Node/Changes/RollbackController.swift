@@ -32,7 +32,7 @@ struct RollbackController: NodeService, Reconciler {
             do { try await rollBack(revision, trial) } catch {
                 failures[revision] = Alarm(
                     .trial, about: "\(revision)",
-                    "revision \(revision) wasn't confirmed, and can't be taken back: \(APIError(error).detail)",
+                    "revision \(revision) wasn't confirmed, and can't be rolled back: \(APIError(error).detail)",
                     remedy: "undo the later changes, or keep it: selvage confirm \(revision)")
             }
             deadlines[revision] = pass.now + min(.seconds(30), max(.seconds(2), (pass.now - began) * 50))

@@ -15,7 +15,7 @@ package struct ClockSurvey: Sendable {
     package static let mostSuspects = 16
     /// Times beyond this, some 30,000 years, are refused so that no sum overflows.
     private static let largest: Int64 = 1 << 40
-    private static let remedy = "set the wrong clock, and keep it right: timedatectl set-ntp true"
+    private static let remedy = "correct the clock that is wrong, and enable NTP: timedatectl set-ntp true"
 
     /// Each node's time, and the own uptime at which it was read.
     private var readings: [NodeID: Moment] = [:]
@@ -72,7 +72,7 @@ package struct ClockSurvey: Sendable {
         if let other = differing.first(where: { $0.time == agreed }) { return [alarm(other, about: host)] }
         var alarms = differing.map { alarm($0, about: name($0.node)) }
         if own.time < ClusterClock.earliest {
-            let cause = "the clock of \(host) has \(rfc3339(own.time)), which is before this program existed"
+            let cause = "the clock of \(host) shows \(rfc3339(own.time)), which is before this program existed"
             alarms.append(Alarm(.clock, about: host, cause, remedy: Self.remedy))
         }
         return alarms

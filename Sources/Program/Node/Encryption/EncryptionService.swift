@@ -72,7 +72,7 @@ struct EncryptionService: NodeService {
         let silent = nodes.filter { answers[$0.id] == nil }
         var found: [String: String] = [:]
         for node in silent.isEmpty ? nodes : silent {
-            let unreachable = "its node doesn't answer: start it, or run selvage cluster remove \(node.name)"
+            let unreachable = "its node doesn't respond: start it, or run selvage cluster remove \(node.name)"
             found[node.name] = answers[node.id, default: unreachable].map { printable($0, limit: 500) }
         }
         return found
@@ -103,11 +103,12 @@ struct EncryptionService: NodeService {
             }
             if tunnel.state == .up { continue }
             if isEncrypted, let failure = keys.statuses[tunnel.innerAddresses]?.failure {
-                return "it gets no key for the tunnel to \(node.name): \(failure.reason)"
+                return "it can't get a key for the tunnel to \(node.name): \(failure.reason)"
             }
             let service = tunnel.service(encryptedPorts: [agent.encryptedPort, node.encryptedPort])
-            return "its \(isEncrypted ? "encrypted" : "clear") tunnel to \(node.name) doesn't come up: "
-                + "open \(service) between \(tunnel.local) and \(keys.destination(for: tunnel.remote)), on both hosts and on the way"
+            return "its \(isEncrypted ? "encrypted" : "unencrypted") tunnel to \(node.name) doesn't come up: "
+                + "open \(service) between \(tunnel.local) and \(keys.destination(for: tunnel.remote)), on both "
+                + "hosts and along the path"
         }
         return nil
     }
@@ -153,7 +154,7 @@ struct EncryptionService: NodeService {
         {}
         guard let zone = replica.switchingZones.first else { return [:] }
         let waiting = await obstacles(in: zone)
-        return waiting.isEmpty ? [agent.host: "it waits for the leader to take the next step"] : waiting
+        return waiting.isEmpty ? [agent.host: "it is waiting for the leader to take the next step"] : waiting
     }
 }
 

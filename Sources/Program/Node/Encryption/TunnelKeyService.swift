@@ -64,7 +64,7 @@ final class TunnelKeyService: NodeService {
     func destination(for remote: IPAddress) -> IPAddress { destinations.withLock { $0[remote] } ?? remote }
 
     /// Inherited keys belong to the nodes of the stored state, so they are sorted before the replica brings a newer one.
-    func start() { _ = DroppedErrors.attempt("the keys of tunnels aren't read") { try step { _, _ in } } }
+    func start() { _ = DroppedErrors.attempt("can't read the tunnel keys") { try step { _, _ in } } }
 
     var controllers: [Controller] {
         [
@@ -118,7 +118,7 @@ final class TunnelKeyService: NodeService {
     }
 
     private func round() -> [KeyExchange.Question] {
-        DroppedErrors.attempt("the keys of tunnels don't change") {
+        DroppedErrors.attempt("can't update the tunnel keys") {
             try step { exchange, partners in
                 let now = monotonicNanoseconds()
                 let alarms = exchange.statuses(now: now).sorted { $0.key < $1.key }.compactMap { tunnel, status in
@@ -136,11 +136,11 @@ final class TunnelKeyService: NodeService {
         else { return nil }
         let effect =
             status.sendingAge == nil
-            ? "there is no key for the tunnel to \(host), so it carries nothing"
-            : "the key for the tunnel to \(host) is overdue, and stays in use"
+            ? "there is no key for the tunnel to \(host), so it passes no traffic"
+            : "the key for the tunnel to \(host) is overdue for rotation, and stays in use"
         return Alarm(
             .keys, about: host, "\(effect) (\(failure.reason))",
-            remedy: "keys come by themselves when both nodes run and reach each other by TCP; selvage doctor tries that"
+            remedy: "keys are exchanged automatically when both nodes can connect over TCP; selvage doctor tests that"
         )
     }
 
@@ -164,7 +164,7 @@ final class TunnelKeyService: NodeService {
         try step { exchange, partners in
             guard exchange.awaits(question), let tunnel = partners[question.request.tunnel]?.tunnel else { return }
             guard grant.address.family == tunnel.local.family else {
-                throw MalformedBytes("an address of another family")
+                throw MalformedBytes("an address of the wrong family")
             }
             let source = try OuterAddresses().local(for: tunnel.local, toward: grant.address)
             try datapath.keys.install(grant.association(for: question.request.tunnel, from: source))

@@ -32,7 +32,7 @@ struct FlowStateKeyController: NodeService, Reconciler {
         router.handle(PeerCalls.hasStateKey) { fingerprint, _ in keys[fingerprint] != nil }
         router.handle(PeerCalls.stateKey) { fingerprint, node in
             guard replica.state.nodes[node] != nil, let secret = keys[fingerprint] else {
-                throw StoreRefusal.refused("this node doesn't have that secret", "ask another node")
+                throw StoreRefusal.refused("this node doesn't have that secret", "try another node")
             }
             return secret
         }

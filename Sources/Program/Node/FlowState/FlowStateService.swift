@@ -106,8 +106,8 @@ final class FlowStateService: NodeService, ReplicationSource {
             guard let problem else { return alarms.clear(.unwritable, about: "journal") }
             alarms.raise(
                 Alarm(
-                    .unwritable, about: "journal", "\(name) would forget its connections in a restart: \(problem)",
-                    remedy: "free space or inodes there, or mount it writable; the node then goes on by itself"))
+                    .unwritable, about: "journal", "\(name) would lose its connection state in a restart: \(problem)",
+                    remedy: "free space or inodes there, or mount it writable; the node then resumes automatically"))
         }
         journal.withLock { $0 = writer }
     }
@@ -337,7 +337,7 @@ final class FlowStateService: NodeService, ReplicationSource {
         let sums = table.question(isFull: isFull, now: monotonicNanoseconds())
         repeat {
             guard let bytes = try? await rpc.call(id, PeerCalls.compareState, (cursor, sums)),
-                let answer = DroppedErrors.attempt("flow state isn't compared", { try StateTable.read(answer: bytes) })
+                let answer = DroppedErrors.attempt("can't compare flow state", { try StateTable.read(answer: bytes) })
             else { return false }
             if cursor == 0 {
                 // Offer own rows before received ones are merged, which would be offered back.
@@ -361,7 +361,7 @@ final class FlowStateService: NodeService, ReplicationSource {
     /// Merges rows of another node.
     private func take(_ rows: [UInt8]) {
         var news: Set<Wire.Tag> = []
-        DroppedErrors.attempt("flow state of another node is lost") {
+        DroppedErrors.attempt("can't merge flow state from a peer") {
             try agent.state.merge(rows, now: monotonicNanoseconds(), &news)
         }
         if !news.isEmpty { agent.stateChanged(news) }

@@ -33,13 +33,13 @@ extension AnnouncementPolicy.Reason {
     /// The alarm of an uplink that steps back for this reason.
     func alarm(_ path: PortPath, isLastResort: Bool) -> Alarm {
         let hosts = rivals.joined(separator: ", ")
-        let what = isLastResort ? "is only a last resort behind" : "steps back for"
-        let lacking = lack == .tunnels ? "no tunnel of this host works" : "this host has no leader"
+        let what = isLastResort ? "is only a last resort behind" : "withdraws its routes in favor of"
+        let lacking = lack == .tunnels ? "all tunnels of this host are down" : "this host has no leader"
         let remedy =
             switch (lack, isConfirmed) {
             case (.tunnels, true): "see selvage tunnels, and open the tunnels' port in the firewalls"
             case (.leader, true): "see selvage cluster status, and open the nodes' TCP port in the firewalls"
-            case (_, false): "mend this host's network to the others; if they are off, start them"
+            case (_, false): "restore connectivity to the other hosts; if they are off, start them"
             }
         return Alarm(
             .withdrawn, about: "\(path)", "uplink \(path) \(what) \(hosts), because \(lacking)", remedy: remedy)

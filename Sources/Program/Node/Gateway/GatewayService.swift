@@ -153,7 +153,7 @@ final class GatewayService: NodeService {
         replica.alarms.set(
             .uplinks,
             problem.map {
-                Alarm(.uplinks, "uplink \($0.key) has no daemon: \($0.value)", remedy: "see selvage bgp status")
+                Alarm(.uplinks, "uplink \($0.key) has no routing daemon: \($0.value)", remedy: "see selvage bgp status")
             })
     }
 
@@ -178,7 +178,7 @@ final class GatewayService: NodeService {
     /// Passes carriers and MTUs of interfaces to the daemons, and starts daemons whose interface appeared.
     private func look() {
         if replica.withState({ $0.topology.ports.uplinks.isEmpty }) { return }
-        let links = DroppedErrors.attempt("carriers of uplinks aren't checked") { try LinkCache.links() }
+        let links = DroppedErrors.attempt("can't check the uplinks' link state") { try LinkCache.links() }
         guard let links else { return }
         let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
         let mtus = Dictionary(links.map { ($0.name, $0.mtu) }, uniquingKeysWith: { a, _ in a })

@@ -23,7 +23,7 @@ package struct RouteAdvertisement: Sendable, Equatable {
             return
         }
         switch policy.stance {
-        case .starting: explanation = "the node has just started, and looks for the other hosts"
+        case .starting: explanation = "the node has just started, and is looking for the other hosts"
         case .announcing:
             prefixes = announced(true)
             explanation = Self.explain(prefixes, omitted: announced(false).subtracting(prefixes))
@@ -44,9 +44,10 @@ package struct RouteAdvertisement: Sendable, Equatable {
     private static func explain(_ prefixes: Set<Prefix>, omitted: Set<Prefix>) -> String? {
         guard omitted.isEmpty else {
             let names = omitted.sorted().prefix(mostNamed).map(\.description).joined(separator: ", ")
-            return "no member or machine is reached at \(names)\(omitted.count > mostNamed ? " and others" : ""): "
+            return "no pool member or workload is reachable at "
+                + "\(names)\(omitted.count > mostNamed ? " and others" : ""): "
                 + "see selvage status"
         }
-        return prefixes.isEmpty ? "the router leads to nothing of bgp.announce here: compare it with its networks" : nil
+        return prefixes.isEmpty ? "no prefix in bgp.announce is reachable on this host: compare the list with the router's networks" : nil
     }
 }

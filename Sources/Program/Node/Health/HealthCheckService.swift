@@ -230,7 +230,7 @@ final class HealthCheckService: NodeService {
                 (running.monitors[router], running.pools[router]) = (nil, nil)
                 let last = running.problems[router]
                 running.problems[router] = Retry(
-                    "the router does not answer", after: last, longest: Self.longestPause, now: .now)
+                    "the router does not respond", after: last, longest: Self.longestPause, now: .now)
             }
             // A failure is over once the router answers.
             let well = running.problems.keys.filter { running.monitors[$0]?.isHeard ?? false }

@@ -29,7 +29,7 @@ extension Agent {
                     topology.pools[pool], virtual.address.family, router.path, dead: dead)
                 let subject =
                     Transit.contains(Prefix(virtual.address))
-                    ? "item \(virtual.id)" : "virtual address \(virtual.address)"
+                    ? "item \(virtual.id)" : "VIP \(virtual.address)"
                 alarms.append(
                     Alarm(
                         .pool, about: "\(router.path) \(virtual.id)",
@@ -62,10 +62,10 @@ extension Agent {
         let members = pool?.members.filter { $0.address.family == family } ?? []
         if members.isEmpty { return ("there is no IPv\(family.rawValue) member", "add one", []) }
         let configured = members.filter { $0.state == .up && $0.weight > 0 }
-        if configured.isEmpty { return ("all drain, are set down or have no weight", "set one up", []) }
+        if configured.isEmpty { return ("all members are draining, set down or have weight 0", "enable a member", []) }
         let hosts = configured.map { host(of: $0, behind: router, among: dead) }
         if hosts.contains(nil) { return ("health checks fail", "start a server", []) }
         let names = Set(hosts.compactMap(\.self)).sorted()
-        return ("all are on hosts that don't answer (\(names.joined(separator: ", ")))", "bring a host back", names)
+        return ("all members are on unreachable hosts (\(names.joined(separator: ", ")))", "bring a host back", names)
     }
 }

@@ -95,7 +95,7 @@ final class PortHealthService: NodeService {
                 replica.alarms.clear(.services)
                 return
             }
-            let links = DroppedErrors.attempt("ports of services aren't checked") { try LinkCache.links() }
+            let links = DroppedErrors.attempt("can't check service chain ports") { try LinkCache.links() }
             guard let links else { return }
             let flags = Dictionary(links.map { ($0.name, $0.flags) }, uniquingKeysWith: { a, _ in a })
             var trouble: String?
@@ -105,7 +105,7 @@ final class PortHealthService: NodeService {
                 if problem == nil, !isReady(path, &watched.readiness) { continue }
                 note(path, isUp: problem == nil, &watched.reports)
                 if problem != nil { watched.readiness.noteFailure(of: path) }
-                if let problem, trouble == nil { trouble = "nothing goes through \(path): \(problem)" }
+                if let problem, trouble == nil { trouble = "no traffic passes through \(path): \(problem)" }
             }
             replica.alarms.set(
                 .services, trouble.map { Alarm(.services, $0, remedy: "check that interface and its cable") })

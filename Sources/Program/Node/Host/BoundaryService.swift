@@ -52,7 +52,7 @@ final class BoundaryService: NodeService {
     func restore() {
         let text = shortText(of: file, atMost: 1 << 20)
         let stored = text.flatMap { text in
-            DroppedErrors.attempt("the addresses of hosts behind NAT are learned again") {
+            DroppedErrors.attempt("can't load the saved addresses of hosts behind NAT") {
                 try JSONDecoder().decode([String: String].self, from: Data(text.utf8))
             }
         }?
@@ -148,7 +148,7 @@ final class BoundaryService: NodeService {
         } catch {
             replica.alarms.raise(
                 Alarm(
-                    .translatedSources, "the addresses of hosts behind NAT can't be kept: \(error)",
+                    .translatedSources, "the addresses of hosts behind NAT can't be saved: \(error)",
                     remedy: "check the disk"))
         }
     }

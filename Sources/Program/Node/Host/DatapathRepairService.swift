@@ -60,7 +60,7 @@ final class DatapathRepairService: NodeService {
 
 extension HostAlarms {
     private static let remedy =
-        "keep other programs from Selvage's interfaces, filters and tables; this notice ends after an hour"
+        "stop other programs from changing Selvage's interfaces, filters and tables; this alarm clears after an hour"
 
     /// Raises the alarms for new reports, and ends old ones.
     mutating func show(_ reports: [HostReport], on board: AlarmBoard) {

@@ -19,7 +19,7 @@ extension HostPlan {
         }
         if let reason = outcome.failure {
             let cause =
-                "the host's attachments, ways out and published ports can't be set: \(printable(reason, limit: 400))"
+                "host attachments, egress and published ports can't be configured: \(printable(reason, limit: 400))"
             alarms.append(Alarm(.legs, cause, remedy: remedy))
         }
         for (index, conflict) in conflicts.enumerated() {

@@ -151,7 +151,7 @@ final class HostService: NodeService {
     }
 
     func follow(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
-        guard let (plan, outcome) = latest.withLock({ $0 }) else { return ("the host has no way out yet", true) }
+        guard let (plan, outcome) = latest.withLock({ $0 }) else { return ("host egress isn't set up yet", true) }
         let step = plan.follow(key, from: router, by: (try? RouteNetlink())?.route(to: key.ipDestination)?.links ?? [])
         guard !step.isDropped, outcome.failure != nil || conflicts.withLock({ !$0.isEmpty }) else { return step }
         return (step.text + "; BUT THE HOST MAY DROP IT: see selvage status", false)
@@ -171,7 +171,7 @@ final class HostService: NodeService {
     private func reconcile() {
         do { try round() } catch {
             replica.alarms.set(
-                .legs, Alarm(.legs, "the host's network doesn't change: \(error)", remedy: "fix the cause"))
+                .legs, Alarm(.legs, "can't update the host's network: \(error)", remedy: "fix the cause"))
         }
     }
 
@@ -191,7 +191,7 @@ final class HostService: NodeService {
 
     /// Raises an alarm, which the end of the round replaces. Returns whether to go on waiting.
     private func noteHang(of program: String) -> Bool {
-        let cause = "\(program) hangs, so the host's attachments, ways out and published ports don't change"
+        let cause = "\(program) hangs, so host attachments, egress and published ports can't be updated"
         replica.alarms.raise(Alarm(.legs, about: "nft", cause, remedy: "look for a program that keeps nftables busy"))
         return !isStopping.load(ordering: .relaxed)
     }
@@ -246,7 +246,7 @@ final class HostService: NodeService {
         environment.nodeAddresses = Set(
             replica.state.nodes.values.compactMap { splitAddress($0.peerAddress).flatMap { IPAddress($0.host) } })
         environment.listeners =
-            DroppedErrors.attempt("published ports may hide servers of the host") {
+            DroppedErrors.attempt("published ports may shadow services on the host") {
                 try progress.servers.find(at: desired.contestedPorts)
             } ?? []
         environment.nodePorts = ownPorts
@@ -256,7 +256,7 @@ final class HostService: NodeService {
         }
         if hasEgress {
             environment.crowdedZones =
-                DroppedErrors.attempt("a router may take all connections") { try progress.shares.crowdedZones() } ?? []
+                DroppedErrors.attempt("a router may fill the conntrack table") { try progress.shares.crowdedZones() } ?? []
         }
         return environment
     }

@@ -25,7 +25,7 @@ final class OtherHosts: Sendable {
         let text = shortText(of: file, atMost: 4 << 20)
         known = Mutex(
             text.flatMap { text in
-                DroppedErrors.attempt("the addresses of other hosts are learned again") {
+                DroppedErrors.attempt("can't load the saved addresses of other hosts") {
                     try Value(json: Array(text.utf8)).members.reduce(into: [:]) {
                         $0[$1.key] = try Exposure(checking: $1.value, as: $1.key)
                     }
@@ -58,7 +58,7 @@ final class OtherHosts: Sendable {
         known.withLock { $0 = now }
         if now == before { return }
         let bytes = Value(.object(now.map { Value.Member($0.key, $0.value.value(.api)) })).json
-        let effect: StaticString = "the addresses of other hosts aren't kept"
+        let effect: StaticString = "can't save the addresses of other hosts"
         DroppedErrors.attempt(effect) {
             try fileThread.offer { [file] in DroppedErrors.attempt(effect) { try Files.replace(file, bytes) } }
         }

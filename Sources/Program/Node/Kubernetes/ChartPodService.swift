@@ -44,7 +44,7 @@ extension NodeResponder: ClusterAdministration {
         if let former = replica.state.node(named: request.name), former.id != id {
             guard await leaderKnowledge()?[former.id.description]?.silenceSeconds ?? 0 >= Self.reimagedSeconds else {
                 throw StoreRefusal.refused(
-                    "a member named \(request.name) still answers", "stop it, or give each Node its own name")
+                    "a member named \(request.name) is still running", "stop it, or give each Node its own name")
             }
             try await remove(request.name, force: false, by: caller)
         }

@@ -117,7 +117,7 @@ final class SNATPortService: NodeService {
             .map { "\($0.router) \($0.address)" }.joined(separator: ", ")
         let more = pools.count > SNATPortService.named ? " and \(pools.count - SNATPortService.named) more" : ""
         let alarm = Alarm(
-            .ports, "no ports left to translate sources to: \(names)\(more)",
+            .ports, "no SNAT ports left: \(names)\(more)",
             remedy: "give the rule more addresses, or a wider range of ports")
         replica.alarms.set(.ports, pools.isEmpty ? nil : alarm)
     }

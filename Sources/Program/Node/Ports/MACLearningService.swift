@@ -129,7 +129,7 @@ final class MACLearningService: NodeService {
             for port in changes { await submit([port], state, &pass) }
         case .refused(.rejected(_, let problems)):
             let reason = problems.first.map { "\($0.reason): \($0.remedy)" } ?? "the cluster refuses it"
-            forget(paths, (changes[0].mac, "sends as \(changes[0].mac): \(reason)"))
+            forget(paths, (changes[0].mac, "uses source MAC \(changes[0].mac): \(reason)"))
         case .refused, .unknown:
             pass.cooldown = .fixed(.milliseconds(500))
             look()

@@ -35,7 +35,7 @@ struct StalePortController: NodeService, Reconciler {
         var problem: String?
         for interface in collector.due(missing: missing, now: Double(monotonicNanoseconds()) / 1e9) {
             do { try await collect(interface) } catch is StoreRefusal { break } catch {
-                problem = "the port of \(interface), which is gone, can't be collected: \(APIError(error).message)"
+                problem = "the port of \(interface), which is gone, can't be cleaned up: \(APIError(error).message)"
             }
         }
         replica.alarms.set(

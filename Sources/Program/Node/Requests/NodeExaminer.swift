@@ -44,7 +44,7 @@ final class NodeExaminer: NodeService {
                 throw APIError(502, "unreachable", "A node can't be reached", briefly(error))
             }
             throw APIError(
-                502, "version", "The node can't answer that", "\(node.name) is of an older version: upgrade it")
+                502, "version", "Not supported by the node", "\(node.name) runs an older version: upgrade it")
         }
     }
 

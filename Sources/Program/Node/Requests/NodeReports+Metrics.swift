@@ -31,10 +31,10 @@ extension NodeReports {
             [.init(uptimeSeconds)])
         text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", revision)
         text.counter(
-            "selvage_errors_total", "Errors that left something undone on this host. The log has some of each kind.",
+            "selvage_errors_total", "Operations that failed on this host. The log has samples of each kind.",
             DroppedErrors.count)
         text.counter(
-            "selvage_questions_refused_total", "Questions to the node that were refused because too many waited.",
+            "selvage_questions_refused_total", "Requests to the node that were refused because the queue was full.",
             threads.refused)
         if let status { writeAgreement(status, &text) }
         writeControllers(&text)
@@ -49,7 +49,7 @@ extension NodeReports {
 
     private func writeAgreement(_ status: ReplicaStatus, _ text: inout MetricsText) {
         text.gauge(
-            "selvage_raft_leaderless_seconds", "Seconds since the last contact to a leader; 0 while there is one.",
+            "selvage_raft_leaderless_seconds", "Seconds since the last contact with a leader; 0 while there is one.",
             [.init(status.leaderlessSeconds ?? 0)])
         text.gauge(
             "selvage_raft_is_leader", "1 on the leader.",
@@ -65,7 +65,7 @@ extension NodeReports {
                 ])
         }
         text.counter(
-            "selvage_peer_dropped_total", "TLS messages and connections of nodes that were refused, by reason.",
+            "selvage_peer_dropped_total", "Refused TLS messages and connections between nodes, by reason.",
             [
                 .init(status.counters.dropped, ("reason", "too much waits")),
                 .init(status.counters.refused, ("reason", "refused connection")),
@@ -111,16 +111,16 @@ extension NodeReports {
             "selvage_flow_records_lost_total", "Flow records and sampled packets that were lost.", agent.recorder.lost)
         let ports = (try? agent.ports()) ?? []
         text.counter(
-            "selvage_port_received_bytes_total", "Bytes that came in by a port of the datapath.",
+            "selvage_port_received_bytes_total", "Bytes received on a datapath port.",
             ports.map { .init($0.status.receivedBytes, ("port", $0.label)) })
         text.counter(
-            "selvage_port_sent_bytes_total", "Bytes that went out by a port of the datapath.",
+            "selvage_port_sent_bytes_total", "Bytes sent on a datapath port.",
             ports.map { .init($0.status.sentBytes, ("port", $0.label)) })
         text.counter(
-            "selvage_port_received_packets_total", "Packets that came in by a port of the datapath.",
+            "selvage_port_received_packets_total", "Packets received on a datapath port.",
             ports.map { .init($0.status.receivedPackets, ("port", $0.label)) })
         text.counter(
-            "selvage_port_sent_packets_total", "Packets that went out by a port of the datapath.",
+            "selvage_port_sent_packets_total", "Packets sent on a datapath port.",
             ports.map { .init($0.status.sentPackets, ("port", $0.label)) })
         text.counter(
             "selvage_port_lost_packets_total", "Packets that a port dropped on receipt, or could not send.",
@@ -135,7 +135,7 @@ extension NodeReports {
         }
         let told = rules.sorted { $0.key.lexicographicallyPrecedes($1.key) }.prefix(Self.mostRuleMetrics)
         text.counter(
-            "selvage_rule_packets_total", "Packets that a rule matched, counted on the host where they came in.",
+            "selvage_rule_packets_total", "Packets that a rule matched, counted on the ingress host.",
             told.map { .init($0.value.packets, ("list", $0.key[0]), ("rule", $0.key[1])) })
         text.counter(
             "selvage_rule_bytes_total", "Bytes of the packets that a rule matched.",
@@ -149,7 +149,7 @@ extension NodeReports {
         let state = agent.state
         let pools = state.withPorts { $0.pools }
         text.gauge(
-            "selvage_state_rows_limit", "Limit of the rows of flow state.",
+            "selvage_state_rows_limit", "Maximum number of flow state entries.",
             [
                 .init(StateLimits.connections, ("kind", "connection")),
                 .init(StateLimits.translations, ("kind", "translation")),
@@ -166,8 +166,8 @@ extension NodeReports {
                 refused.append(.init(known.refused[tag] ?? 0, ("tenant", name), ("kind", kind)))
             }
         }
-        text.gauge("selvage_tenant_rows", "Rows that were created at a tenant's ports on this host.", counts)
-        text.counter("selvage_tenant_refused_total", "Rows refused because of the tenant's share.", refused)
+        text.gauge("selvage_tenant_rows", "Flow state entries created at a tenant's ports on this host.", counts)
+        text.counter("selvage_tenant_refused_total", "Flow state entries refused by the tenant's quota.", refused)
         // Tenants may use the same address.
         let routers = Dictionary(topology.routers.keys.map { (Wire.Tag.router($0), $0.description) }) { first, _ in
             first
@@ -178,7 +178,7 @@ extension NodeReports {
             }
         }
         text.gauge(
-            "selvage_translation_ports", "Ports that this host has leased for source translation.",
+            "selvage_translation_ports", "Ports that this host has leased for SNAT.",
             leased.map { .init(Double($0.pool.blocks.count * PortBlock.size), $0.labels) })
         text.gauge(
             "selvage_translation_ports_used", "Connections from this host that use a leased port.",
@@ -192,7 +192,7 @@ extension NodeReports {
     private func writeReplication(_ text: inout MetricsText) {
         ReplicationCounts(flowState).write(to: &text)
         text.histogram(
-            "selvage_state_comparing_seconds", "Duration of the comparisons.", [([], flowState.comparisons.took)])
+            "selvage_state_comparing_seconds", "Duration of flow state comparisons.", [([], flowState.comparisons.took)])
         var peers: [(name: String, status: ChannelStatus)] = []
         for record in replica.state.nodes.values.sorted(by: { $0.name < $1.name }) {
             guard let status = flowState.replication.status(of: PeerID(record.id.value)) else { continue }
@@ -207,7 +207,7 @@ extension NodeReports {
             peers.compactMap { peer in
                 peer.status.heard.map { .init(now > $0 ? Double(now - $0) / 1e9 : 0, [("peer", peer.name)]) }
             })
-        text.gauge("selvage_state_peer_backlog", "Changes that wait to be sent to a node.", each(\.backlog))
+        text.gauge("selvage_state_peer_backlog", "Changes waiting to be sent to a node.", each(\.backlog))
         text.gauge(
             "selvage_state_peer_unacknowledged", "Datagrams that a node has not acknowledged yet.",
             each { $0.sent &- $0.acknowledged })
@@ -220,7 +220,7 @@ extension NodeReports {
             "Times that a node fell too far behind, and tables were compared instead.",
             each(\.counts.forgotten))
         text.histogram(
-            "selvage_state_peer_acknowledged_seconds", "Time until a node acknowledged rows.",
+            "selvage_state_peer_acknowledged_seconds", "Time until a node acknowledged flow state entries.",
             peers.map { ([("peer", $0.name)], $0.status.counts.acknowledged) })
     }
 
@@ -239,13 +239,13 @@ extension NodeReports {
             "selvage_tunnel_failures_total", "Times that the tunnel failed.",
             tunnels.map { .init(Double($0.0.failures), $0.1) })
         text.gauge(
-            "selvage_tunnel_detection_seconds", "Seconds without an answer after which the tunnel counts as down.",
+            "selvage_tunnel_detection_seconds", "Seconds without a reply after which the tunnel counts as down.",
             tunnels.map { .init($0.0.detectionSeconds, $0.1) })
         text.gauge(
-            "selvage_tunnel_encrypted", "1 while the tunnel neither sends nor accepts clear packets.",
+            "selvage_tunnel_encrypted", "1 while the tunnel neither sends nor accepts unencrypted packets.",
             tunnels.map { .init($0.0.encrypted == true ? 1 : 0, $0.1) })
         text.gauge(
-            "selvage_tunnel_key_age_seconds", "Age of the key with which the tunnel sends.",
+            "selvage_tunnel_key_age_seconds", "Age of the tunnel's outbound key.",
             tunnels.compactMap { tunnel, labels in tunnel.sendingKeySeconds.map { .init($0, labels) } })
     }
 

@@ -57,7 +57,7 @@ extension NodeReports {
         if let host = agent.host(of: member, behind: router.path, among: agent.reach().dead) {
             let since = known.flatMap { $0.isUp ? nil : rfc3339(Int64($0.since / 1000)) }
             return MemberAnswer.View(
-                router: router.path.description, health: "down", reason: "its host \(host) doesn't answer",
+                router: router.path.description, health: "down", reason: "its host \(host) doesn't respond",
                 since: since, connections: connections)
         }
         return MemberAnswer.View(

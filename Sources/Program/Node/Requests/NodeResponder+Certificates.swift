@@ -17,12 +17,12 @@ extension NodeResponder {
         let state = replica.state
         guard state.stateKeys.values.allSatisfy({ $0.state == .active }) else {
             throw StoreRefusal.refused(
-                "the secret is being replaced already",
-                "selvage state peers shows the progress; try again in some minutes")
+                "the secret is already being rotated",
+                "selvage state peers shows the progress; try again in a few minutes")
         }
         // The cluster accepts changes of secrets from voters only.
         guard state.nodes[replica.id]?.role == .voter else {
-            throw StoreRefusal.refused("\(name) isn't a voter", "ask a voter; selvage cluster list shows them")
+            throw StoreRefusal.refused("\(name) isn't a voter", "use a voter; selvage cluster list shows them")
         }
         try await stateKeys.installSecret(state, caller: caller.author)
     }
@@ -41,7 +41,7 @@ extension NodeResponder {
         let days = days ?? (canWait ? 7 : 0)
         guard canWait || days == 0 else {
             throw StoreRefusal.refused(
-                "nodes of version 0.2 end the old authority at once", "upgrade them first, or pass --grace-days 0")
+                "nodes of version 0.2 stop trusting the old CA immediately", "upgrade them first, or pass --grace-days 0")
         }
         let now = replica.timeOfDay.now
         if days > 0 { try Certificates.checkClock(now) }
@@ -66,7 +66,7 @@ extension NodeResponder {
                 return try await submit([.putAuthority(old), .putAuthority(other)], by: caller)
             }
             throw StoreRefusal.refused(
-                "authority \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
+                "CA \(other.fingerprint.prefix(16)) is \(other.state.word): a rotation is in progress",
                 "selvage cluster certs shows what it waits for")
         }
         let authority = try Founding.makeAuthority(ofCluster: state.cluster?.name ?? "", now: now)

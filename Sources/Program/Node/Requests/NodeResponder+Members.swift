@@ -24,7 +24,7 @@ extension NodeResponder {
         for _ in 0..<250 where replica.state.activeAuthority == nil { try await Task.sleep(for: .milliseconds(20)) }
         let state = replica.state
         guard let active = state.activeAuthority else {
-            throw StoreRefusal.refused("the cluster has no authority yet", "try again in a moment")
+            throw StoreRefusal.refused("the cluster has no CA yet", "try again in a moment")
         }
         let role: NodeRecord.Role? = request.role == "voter" ? .voter : request.role == "learner" ? .learner : nil
         let now = replica.timeOfDay.now
@@ -74,22 +74,25 @@ extension NodeResponder {
                 .refused,
                 [
                     Problem(
-                        "token \(request.token.prefix(16))", reason, remedy: "make a new one: selvage cluster token")
+                        "token \(request.token.prefix(16))", reason, remedy: "create a new one: selvage cluster token")
                 ])
         }
         guard let token = replica.state.tokens[request.token],
             Cryptography.areEqual(token.secretHash, Cryptography.sha256(secret))
-        else { throw refuse("is none of this cluster") }
+        else { throw refuse("doesn't belong to this cluster") }
         let now = replica.timeOfDay.now
         let clocks = replica.alarms.first(.clock).map { " (\($0.cause))" } ?? ""
-        guard token.expires >= now else { throw refuse("ended \(now - token.expires) s ago\(clocks)") }
+        guard token.expires >= now else { throw refuse("expired \(now - token.expires) s ago\(clocks)") }
         guard token.expires - now <= Self.longestTokenSeconds else {
             throw refuse(
-                "was made by another clock: it ends at \(rfc3339(token.expires)), and \(name) has \(rfc3339(now))")
+                """
+                was created while the clocks differed: it expires at \(rfc3339(token.expires)), and the clock \
+                of \(name) shows \(rfc3339(now))
+                """)
         }
         if token.isExhausted, !token.usedBy.contains(NodeID(id)) {
             let first = replica.state.nodes[token.usedBy[0]]?.name ?? token.usedBy[0].description
-            throw refuse("was used already, by " + (token.isReusable ? "\(token.uses) nodes" : "node \(first)"))
+            throw refuse("was already used by " + (token.isReusable ? "\(token.uses) nodes" : "node \(first)"))
         }
         let before = replica.state.topology
         var after = before
@@ -174,8 +177,14 @@ extension NodeResponder {
         let state = replica.state
         let down = left.filter { !alive.contains($0) }.map { state.nodes[$0]?.name ?? "node \($0)" }.sorted()
         throw StoreRefusal.refused(
-            "without \(name) only \(alive.count) of \(left.count) voters would be up (\(down.joined(separator: ", ")) not): the cluster could not commit anything",
-            "bring \(down.joined(separator: ", ")) back first, or remove what is gone for good; --force \(what) all the same"
+            """
+            without \(name) only \(alive.count) of \(left.count) voters would be up \
+            (\(down.joined(separator: ", ")) down): the cluster could not commit anything
+            """,
+            """
+            bring \(down.joined(separator: ", ")) back first, or remove nodes that are permanently lost; \
+            --force \(what) anyway
+            """
         )
     }
 
@@ -194,8 +203,8 @@ extension NodeResponder {
             }
             if node.id != replica.agreement.leader, silence >= PeerKnowledge.downSeconds, !force {
                 throw StoreRefusal.refused(
-                    "\(name) does not answer: a voter that is down makes the cluster weaker, not stronger",
-                    "start it first; --force promotes it all the same")
+                    "\(name) does not respond: a voter that is down reduces the cluster's failure tolerance",
+                    "start it first; --force promotes it anyway")
             }
         } else {
             guard replica.state.nodes.values.contains(where: { $0.role == .voter && $0.id != node.id }) else {
@@ -228,8 +237,8 @@ extension NodeResponder {
             if let active = replica.state.activeAuthority {
                 guard await isKeyKept(active, without: node.id) else {
                     throw StoreRefusal.refused(
-                        "\(name) may be the only node with the key of the cluster's authority: no other could sign certificates",
-                        "wait some seconds until another voter has it; --force removes it all the same")
+                        "\(name) may be the only node with the cluster's CA key: no other node could sign certificates",
+                        "wait a few seconds until another voter has it; --force removes it anyway")
                 }
             }
         }
@@ -272,6 +281,6 @@ extension NodeResponder {
             try await Task.sleep(for: .milliseconds(10))
         }
         throw StoreRefusal.refused(
-            "leadership was not taken over in time", "look at selvage cluster status, then try again")
+            "the leadership transfer timed out", "look at selvage cluster status, then try again")
     }
 }

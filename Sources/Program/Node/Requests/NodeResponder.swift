@@ -131,7 +131,7 @@ struct NodeResponder: NodeInterface {
             if let peer = restarted.first {
                 throw StoreRefusal.refused(
                     "\(names[peer.id]?.name ?? "a node") has just started version \(peer.program ?? "")",
-                    "try again in some seconds")
+                    "try again in a few seconds")
             }
             try await submit([.setFormat(Transaction.format)], by: caller)
             caller.audit("the upgrade was finished")
@@ -142,12 +142,12 @@ struct NodeResponder: NodeInterface {
 
     /// Reason why this node isn't ready; `nil` if it is.
     func whyNotReady() async -> String? {
-        guard let status = try? await replica.status() else { return "the node stops" }
+        guard let status = try? await replica.status() else { return "the node is shutting down" }
         if let stopped = status.stopped { return stopped }
         if status.agreement.leader == nil { return "there is no leader: this node's state may be stale" }
         if replica.state.cluster == nil { return "this node hasn't received the cluster's state yet" }
         if applier.applied < replica.state.topology.revision {
-            return "revision \(replica.state.topology.revision) is not in force yet"
+            return "revision \(replica.state.topology.revision) is not applied yet"
         }
         return nil
     }

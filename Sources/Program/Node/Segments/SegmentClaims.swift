@@ -65,9 +65,9 @@ struct SegmentClaims {
     private static func alarm(_ path: PortPath, yieldsTo host: String) -> Alarm {
         Alarm(
             .segment, about: path.description,
-            "routers don't reach the network at \(path) from here: "
-                + "\(host) carries for them, and has no tunnel to this host",
-            remedy: "mend the tunnel to \(host)")
+            "routers can't reach the network at \(path) from here: "
+                + "\(host) has the segment's active port, but no tunnel to this host",
+            remedy: "fix the tunnel to \(host)")
     }
 
     private func rivals(of path: PortPath, _ members: [PortPath], _ topology: Topology, _ tunnels: [TunnelReport])

@@ -80,9 +80,9 @@ final class SegmentService: NodeService {
             }
             return (came, went, due)
         }
-        for path in came.sorted() { Log.gateway.info("\(path) carries for its segment", metadata: path.logFields()) }
+        for path in came.sorted() { Log.gateway.info("\(path) is active for its segment", metadata: path.logFields()) }
         for path in went.sorted() {
-            Log.gateway.info("\(path) carries no more for its segment", metadata: path.logFields())
+            Log.gateway.info("\(path) is no longer active for its segment", metadata: path.logFields())
             onStandby(path)
         }
         for path in due {

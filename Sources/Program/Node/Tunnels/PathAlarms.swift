@@ -46,7 +46,7 @@ package struct PathAlarms {
             .tunnels, about: host,
             "small tunnel packets from \(host) (\(narrow.remote)) arrive, "
                 + "but those of \(narrow.underlayMTU) bytes don't",
-            remedy: "raise the MTU of the cards and switches on the way, or lower the tunnel zone's mtu")
+            remedy: "raise the MTU of the NICs and switches along the path, or lower the tunnel zone's mtu")
     }
 
     private func alarm(for tunnel: TunnelReport) -> Alarm {
@@ -54,8 +54,8 @@ package struct PathAlarms {
         let down = "the tunnel to \(host) (\(tunnel.remote)) is down"
         if tunnels.contains(where: { $0.state == .up }) {
             return Alarm(
-                .tunnels, about: host, "\(down), and another one carries all",
-                remedy: "check the cards, cables and switches between \(tunnel.local) and \(tunnel.remote)")
+                .tunnels, about: host, "\(down), so all traffic uses another tunnel",
+                remedy: "check the NICs, cables and switches between \(tunnel.local) and \(tunnel.remote)")
         }
         if let moved {
             return Alarm(
@@ -66,22 +66,22 @@ package struct PathAlarms {
         }
         if tunnel.state == .unknown {
             return Alarm(
-                .tunnels, about: host, "the node of \(host) has stopped, so new connections to its machines may fail",
+                .tunnels, about: host, "the node of \(host) has stopped, so new connections to its workloads may fail",
                 remedy: "start the node of \(host)")
         }
         if tunnel.silenceSeconds ?? .infinity < Self.probeSeconds {
             return Alarm(
                 .tunnels, about: host, "\(down): its packets arrive, but it gets none from here",
-                remedy: "open \(service) from \(tunnel.local) on \(host), and on the way there")
+                remedy: "open \(service) from \(tunnel.local) on \(host), and along the path")
         }
         if stream?.isAnswering == true {
             return Alarm(
-                .tunnels, about: host, "\(down), although its node answers",
-                remedy: "open \(service) between \(tunnel.local) and \(tunnel.remote), on both hosts and on the way")
+                .tunnels, about: host, "\(down), although its node responds",
+                remedy: "open \(service) between \(tunnel.local) and \(tunnel.remote), on both hosts and along the path")
         }
         return Alarm(
-            .tunnels, about: host, "\(down), and its node doesn't answer",
-            remedy: "start \(host) and its node, or mend the network between \(tunnel.local) and \(tunnel.remote)")
+            .tunnels, about: host, "\(down), and its node doesn't respond",
+            remedy: "start \(host) and its node, or fix the network between \(tunnel.local) and \(tunnel.remote)")
     }
 
     /// - Parameters:
@@ -95,7 +95,7 @@ package struct PathAlarms {
             guard tunnels.contains(where: { $0.state == .up && $0.seconds >= seconds }) else { return nil }
             return Alarm(
                 .datagrams, about: host,
-                "no connection state comes from \(host), by UDP or TCP, although its tunnel works, "
+                "no connection state arrives from \(host) over UDP or TCP, although its tunnel works, "
                     + "so connections through security groups and NAT may fail",
                 remedy: "open UDP and TCP \(ports.own) here and \(ports.other) on \(host)")
         }
@@ -108,16 +108,19 @@ package struct PathAlarms {
                 .datagrams, about: hasSecret ? host : "",
                 "\(node) lacks the secret that encrypts datagrams, \(meanwhile)",
                 remedy:
-                    "see that the cluster has a leader and that \(node) can write to its disk: it then gets the secret")
+                    """
+                    check that the cluster has a leader and that \(node) can write to its disk: it then gets \
+                    the secret
+                    """)
         }
         if fault == .inbound {
             return Alarm(
                 .datagrams, about: host, "no datagrams come from \(host), although TCP works, \(meanwhile)",
-                remedy: "open UDP \(ports.own) on this host, and on the way from \(host)")
+                remedy: "open UDP \(ports.own) on this host, and along the path from \(host)")
         }
         return Alarm(
             .datagrams, about: host, "\(host) gets no datagrams from here, although TCP works, \(meanwhile)",
-            remedy: "open UDP \(ports.other) on \(host), and on the way there")
+            remedy: "open UDP \(ports.other) on \(host), and along the path")
     }
 }
 

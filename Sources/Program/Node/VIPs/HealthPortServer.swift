@@ -34,7 +34,7 @@ final class HealthPortServer: Sendable {
         var failures: [UInt16: String] = [:]
         for (port, count) in endpoints.sorted(by: { $0.key < $1.key }) {
             guard open[port] != nil || open.count < Self.maxPorts else {
-                failures[port] = "the host has \(Self.maxPorts) health ports already"
+                failures[port] = "the host already has \(Self.maxPorts) health ports"
                 continue
             }
             do { open[port] = (try open[port]?.listener ?? Self.listen(at: port), count) } catch {

@@ -100,7 +100,10 @@ final class VIPService: NodeService {
             }
             if progress.readiness.omitted > 0 {
                 let cause =
-                    "\(progress.readiness.omitted) addresses of VIPs aren't announced: the limit is \(VIPReadiness.maxAddresses)"
+                    """
+                    \(progress.readiness.omitted) VIP addresses aren't announced: the limit is \
+                    \(VIPReadiness.maxAddresses)
+                    """
                 alarms.append(Alarm(.vip, about: "limit", cause, remedy: "let VIPs share addresses"))
             }
             replica.alarms.set(.vip, alarms)
