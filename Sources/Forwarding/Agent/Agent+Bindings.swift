@@ -37,7 +37,7 @@ extension Agent {
             // The interface that a machine is about to move to is opened too, so that its first frame passes.
             guard let interface = control.topology.ports[path]?.interface(on: host) else { continue }
             if let reason = control.boundary.vital.reasons[interface] {
-                refused[path] = "\(interface) \(reason), and stays the host's: \(VitalInterfaces.remedy)"
+                refused[path] = "\(interface) \(reason), so it can't be bound: \(VitalInterfaces.remedy)"
             } else {
                 wanted[path] = interface
             }

@@ -48,7 +48,7 @@ extension Agent {
             if let path = control.interfaces.first(where: { $0.value == interface })?.key {
                 throw Problem(
                     "\(interface) of \(host)", "is bound to \(path)",
-                    remedy: "selvage unbind \(path) --wait comes first")
+                    remedy: "run selvage unbind \(path) --wait first")
             }
             guard interfaceExists(interface) else {
                 throw Problem(

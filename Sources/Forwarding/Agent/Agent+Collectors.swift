@@ -24,7 +24,7 @@ extension Agent {
             }
             guard let local else {
                 control.collectorProblem =
-                    "mirror \(mirror.path): this host has no IPv4 address for tunnels to send from"
+                    "mirror \(mirror.path): this host has no IPv4 tunnel address to send from"
                 continue
             }
             wanted[mirror.target] = .collector(Collector(encapsulation, local: local, remote: remote))
@@ -39,7 +39,7 @@ extension Agent {
             do {
                 control.collectors[target] = (specification, try datapath.addPort(specification))
                 changed.insert(target)
-            } catch { control.collectorProblem = "copies to \(target) can't be sent: \(error)" }
+            } catch { control.collectorProblem = "mirrored packets can't be sent to \(target): \(error)" }
         }
         if changed.isEmpty { return [] }
         return Set(control.topology.mirrors.values.filter { changed.contains($0.target) }.map { .mirror($0.path) })

@@ -404,9 +404,9 @@ package final class Agent: Sendable {
         let bound = Set(control.numbers.keys.map(\.description))
         control.boundary.unbind { !bound.contains($0) }
         let wanted = Set(control.numbers.values).union(control.tunnels.values)
-        let ports = DroppedErrors.attempt("ports of an earlier run stay in the datapath") { try datapath.ports() }
+        let ports = DroppedErrors.attempt("ports from a previous run remain in the datapath") { try datapath.ports() }
         for port in ports ?? [] where !wanted.contains(port.number) { removePort(port.number) }
-        let inherited = DroppedErrors.attempt("flows of an earlier run go on forwarding") {
+        let inherited = DroppedErrors.attempt("flows from a previous run remain active") {
             try datapath.inheritedFlows()
         }
         if let inherited, !inherited.isEmpty {

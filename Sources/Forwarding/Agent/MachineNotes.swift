@@ -108,7 +108,7 @@ extension MachineNotes.SpoofedSource {
         switch fault {
         case .mac: "drops frames from \(mac), which isn't the port's MAC"
         case .address(let address): "drops packets from \(address), which isn't the port's address"
-        case .claim(let other): "drops ARP from \(mac) that names \(other)"
+        case .claim(let other): "drops ARP from \(mac) with the sender MAC \(other)"
         }
     }
 

@@ -202,14 +202,14 @@ package final class PathProber: Sendable {
             guard let host = state.targets[path]?.host, !news.changed.contains(host), !choice.dead.contains(host),
                 state.targets.values.filter({ $0.host == host && $0.carries }).count > 1
             else { continue }
-            let way = "the tunnel to \(host) by \(path.end.local)"
+            let way = "the tunnel to \(host) from \(path.end.local)"
             let isUp = !down.contains(path)
-            news.lines.append((host, isUp, isUp ? "\(way) works" : "\(way) does not work: another one carries all"))
+            news.lines.append((host, isUp, isUp ? "\(way) is up" : "\(way) is down: using another path"))
         }
         for host in news.changed.sorted() {
             let isUp = !choice.dead.contains(host)
             news.lines.append(
-                (host, isUp, isUp ? "the tunnel to \(host) works" : "\(host) does not answer through its tunnel"))
+                (host, isUp, isUp ? "the tunnel to \(host) is up" : "\(host) is unreachable through its tunnel"))
         }
         (state.choice, state.down) = (choice, down)
         avoided.set(choice.avoided)

@@ -18,19 +18,19 @@ package struct EncryptionObstacle: Error, Codable, Sendable, CustomStringConvert
     package var description: String { "\(reason): \(remedy)" }
 
     package static let translation = Self(
-        reason: "has tunnels through NAT, which work only encrypted",
+        reason: "has tunnels through NAT, which require encryption",
         remedy: "keep encrypt: true, or remove the hosts behind NAT")
 
     static func port(_ port: UInt16, _ error: any Error) -> Self {
         Self(
             reason: "can't encrypt: \(error)",
-            remedy: "stop the program that has the port; ss -ulpn sport \(port) names it")
+            remedy: "stop the program that uses the port; ss -ulpn sport \(port) shows it")
     }
 
     static func kernel(_ error: any Error) -> Self {
         Self(
             reason: "can't encrypt: \(error)",
-            remedy: "see that /etc/modprobe.d allows xfrm_user, xfrm_interface, esp4, esp6 and chacha20poly1305, "
+            remedy: "check that /etc/modprobe.d allows xfrm_user, xfrm_interface, esp4, esp6 and chacha20poly1305, "
                 + "or start its node with --datapath userspace")
     }
 }

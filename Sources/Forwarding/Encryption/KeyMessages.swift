@@ -46,7 +46,7 @@ package struct KeyGrant: Sendable {
         var reader = ByteReader(bytes)
         spi = try reader.number()
         guard let cipher = Cipher(rawValue: try reader.number()) else {
-            throw MalformedBytes("a cipher of a later version")
+            throw MalformedBytes("an unknown cipher from a newer version")
         }
         material = KeyMaterial(try reader.raw(KeyMaterial.length), for: cipher)
         address = try reader.outerAddress()

@@ -34,7 +34,7 @@ struct HealthKey: LearnedKey {
         let isUp: UInt8 = try reader.number()
         let finding: UInt8 = try reader.number()
         guard let known = MemberHealth.Finding(rawValue: finding) else {
-            throw MalformedBytes("a check that found \(finding), which a later version knows")
+            throw MalformedBytes("an unknown health check result \(finding) from a newer version")
         }
         let detail: UInt16 = try reader.number()
         return MemberHealth(isUp: isUp != 0, known, detail: detail, since: try reader.number())

@@ -112,7 +112,7 @@ package final class JournalWriter: Sendable {
     /// Renames a damaged file and its write-ahead log, to keep them for analysis. Other nodes have the rows.
     private func setAside(_ error: SQLiteError) {
         let aside = "\(path).\(wallSeconds()).corrupt"
-        log.warning("\(error.description): set aside as \(aside); other nodes tell what it held")
+        log.warning("\(error.description): set aside as \(aside); its state is recovered from other nodes")
         rename(path, aside)
         // SQLite finds the log by the database's name.
         rename(path + "-wal", aside + "-wal")
@@ -182,7 +182,7 @@ package final class JournalWriter: Sendable {
             } catch {
                 guard error.isBusy, !isLast else { return error }
                 if !isWaiting {
-                    log.warning("another program has \(path) locked: rows wait until it is done")
+                    log.warning("another program has \(path) locked: journal writes are delayed")
                 }
                 isWaiting = true
             }
@@ -222,7 +222,7 @@ package final class JournalWriter: Sendable {
         guard access(path, F_OK) == 0 else { return }
         let now = monotonicNanoseconds()
         do throws(SQLiteError) { try restore(Journal(path: path, now: now, isReadOnly: true), now: now) } catch {
-            log.warning("\(error.summary): the rows of the earlier run come from other nodes")
+            log.warning("\(error.summary): the previous run's state is recovered from other nodes")
         }
     }
 
@@ -240,7 +240,7 @@ package final class JournalWriter: Sendable {
             state.loaded = count
             state.loadSeconds = seconds
         }
-        if count > 0 { log.info("read \(count) rows of an earlier run in \(Int(seconds * 1000)) ms") }
+        if count > 0 { log.info("read \(count) rows from the previous run in \(Int(seconds * 1000)) ms") }
     }
 
     /// Rows to be written and the end of each. They stay here while the file is locked.

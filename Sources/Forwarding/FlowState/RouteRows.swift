@@ -51,7 +51,7 @@ package struct RouteKey: LearnedKey {
         let length = Int(try reader.number(UInt8.self))
         let address = try reader.words(family)
         guard length <= family.width, address.masked(length) == address else {
-            throw MalformedBytes("a route to no network")
+            throw MalformedBytes("a route with an invalid prefix")
         }
         prefix = Prefix(address, length: length)
         port = try reader.tag()
@@ -59,7 +59,7 @@ package struct RouteKey: LearnedKey {
     static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UplinkRoute {
         let metric: UInt32 = try reader.number()
         let count: UInt8 = try reader.number()
-        guard Int(count) <= UplinkRoute.mostGateways else { throw MalformedBytes("a route by \(count) routers") }
+        guard Int(count) <= UplinkRoute.mostGateways else { throw MalformedBytes("a route with \(count) next hops") }
         var gateways: [IPAddress] = []
         for _ in 0..<count {
             let form: UInt8 = try reader.number()

@@ -151,10 +151,10 @@ package final class StatePort: StateTransport {
         socket = Descriptor(
             try SystemError.check(cl_datagram_socket(port, 8 << 20, &family), "open UDP port \(port)"))
         self.family = family
-        wakeup = Descriptor(try SystemError.check(cl_eventfd(), "make an event"))
-        epoll = Descriptor(try SystemError.check(cl_epoll_create(), "make an event queue"))
+        wakeup = Descriptor(try SystemError.check(cl_eventfd(), "create an event descriptor"))
+        epoll = Descriptor(try SystemError.check(cl_epoll_create(), "create an epoll descriptor"))
         _ = try SystemError.check(cl_epoll_add(epoll.number, socket.number, 0), "watch UDP port \(port)")
-        _ = try SystemError.check(cl_epoll_add(epoll.number, wakeup.number, 1), "watch an event")
+        _ = try SystemError.check(cl_epoll_add(epoll.number, wakeup.number, 1), "watch an event descriptor")
         try accept(only: [:])
     }
 

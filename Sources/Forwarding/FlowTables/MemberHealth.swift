@@ -39,12 +39,12 @@ package struct MemberHealth: Sendable, Hashable {
 
     package var reason: String {
         switch finding {
-        case .answered: detail == 0 ? "answered" : "answered with status \(detail)"
+        case .answered: detail == 0 ? "responded" : "responded with status \(detail)"
         case .refused: "connection refused"
-        case .silent: "no answer in time"
+        case .silent: "timed out"
         case .unreachable: "unreachable"
-        case .status: "answered with status \(detail)"
-        case .noHTTP: "the answer isn't HTTP"
+        case .status: "responded with status \(detail)"
+        case .noHTTP: "the response isn't HTTP"
         case .noTLS: "TLS failed"
         case .closed: "closed the connection"
         case .down: "its interface is down"

@@ -94,7 +94,7 @@ package final class HostBGPDaemon: Sendable {
     private func step(_ run: inout Run, _ log: DaemonLog) throws {
         let (orders, bird, now) = (thread.orders, BirdFiles(files), monotonicNanoseconds())
         if run.process?.end() != nil {
-            Log.gateway.warning("the routing daemon for VIPs ended, and is started again")
+            Log.gateway.warning("the routing daemon for VIPs exited: restarting it")
             run.process = nil
             run.supervisor.ended(now: now)
         }
@@ -117,7 +117,7 @@ package final class HostBGPDaemon: Sendable {
                 run.supervisor.started(now: now)
             } catch { run.supervisor.failedToStart("\(error)", now: now) }
         }
-        if ends.isEmpty { throw GatewayError("no peer is in a network of the host: add one, or mark one as far") }
+        if ends.isEmpty { throw GatewayError("no BGP peer is directly connected: add one, or set multihop on a peer") }
         // Sessions get a few seconds to come up.
         if run.supervisor.isWell(now: now), let peer = status().peers.first(where: { $0.state != "established" }) {
             throw GatewayError("the session with \(peer.address) is down")

@@ -149,7 +149,7 @@ struct UplinkRun {
         if supervisor.isWell(now: now) { leftRoutesExpiry = nil }
         if let leftRoutesExpiry, now >= leftRoutesExpiry {
             // No daemon maintains the routes in the namespace: replace it.
-            throw GatewayError("the daemon ends again and again: see \(files).log")
+            throw GatewayError("the daemon keeps exiting: see \(files).log")
         }
         try follow(namespace, now)
         if now >= nextFullReport { reportAllIfDue() }

@@ -95,8 +95,8 @@ package struct BFDPacket: Sendable, Equatable {
         isPoll = second & 0x20 != 0
         isFinal = second & 0x10 != 0
         guard yours != 0 || state == .down || state == .adminDown else {
-            throw MalformedBytes("BFD that names no session")
+            throw MalformedBytes("BFD without Your Discriminator")
         }
-        guard !(isPoll && isFinal) else { throw MalformedBytes("BFD that polls and answers") }
+        guard !(isPoll && isFinal) else { throw MalformedBytes("BFD with both Poll and Final set") }
     }
 }

@@ -83,7 +83,7 @@ package enum GossipFrame: Sendable, Equatable {
         var frames: [GossipFrame] = []
         while !reader.isAtEnd {
             guard let kind = Kind(rawValue: try reader.number()) else {
-                throw MalformedBytes("a frame of no known kind")
+                throw MalformedBytes("an unknown frame type")
             }
             switch kind {
             case .rows: frames.append(.rows(number: try reader.longCount(), bytes: try reader.data()))
@@ -94,7 +94,7 @@ package enum GossipFrame: Sendable, Equatable {
                 let ranges = try reader.list { reader throws(MalformedBytes) in
                     let first = try reader.longCount()
                     let (end, overflows) = first.addingReportingOverflow(try reader.longCount())
-                    guard !overflows, end > first else { throw MalformedBytes("a range without numbers") }
+                    guard !overflows, end > first else { throw MalformedBytes("an empty or overflowing range") }
                     return first..<end
                 }
                 guard ranges.count <= rangesAtMost else { throw MalformedBytes("too many ranges") }

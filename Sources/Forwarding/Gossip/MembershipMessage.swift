@@ -105,7 +105,7 @@ package struct MembershipMessage: Sendable, Equatable {
         case 2: kind = .ack
         case 3: kind = .pingFor(PeerID(try reader.number()))
         case 4: kind = .noAnswer
-        default: throw MalformedBytes("a word of membership of no known kind")
+        default: throw MalformedBytes("an unknown membership message type")
         }
         number = try reader.longCount()
         updates = try reader.list { reader throws(MalformedBytes) in
@@ -113,16 +113,16 @@ package struct MembershipMessage: Sendable, Equatable {
             let epoch = try reader.longCount()
             let incarnation = try reader.longCount()
             guard let state = MemberState(rawValue: try reader.number()) else {
-                throw MalformedBytes("a member in no known state")
+                throw MalformedBytes("an unknown member state")
             }
             let from = PeerID(try reader.number())
             let metadata = try reader.data()
             guard metadata.count <= MembershipMessage.metadataBytes else {
-                throw MalformedBytes("too much is said of a member")
+                throw MalformedBytes("member data that is too long")
             }
             return MemberUpdate(
                 id: id, epoch: epoch, incarnation: incarnation, state: state, from: from, metadata: metadata)
         }
-        guard updates.count <= MembershipMessage.updatesAtMost else { throw MalformedBytes("too much news at once") }
+        guard updates.count <= MembershipMessage.updatesAtMost else { throw MalformedBytes("too many updates") }
     }
 }

@@ -132,12 +132,12 @@ struct HealthCheck {
         let number = socket(
             isV6 ? AF_INET6 : AF_INET, Int32(SOCK_RAW.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue),
             Int32(isV6 ? IPProtocol.icmpv6 : IPProtocol.icmp))
-        if number < 0 { throw IOError(errnoCode: errno, reason: "open a socket of ICMP") }
+        if number < 0 { throw IOError(errnoCode: errno, reason: "open an ICMP socket") }
         let result = target.withSockAddr { address, size in connect(number, address, socklen_t(size)) }
         if result < 0 {
             let code = errno
             close(number)
-            throw IOError(errnoCode: code, reason: "connect a socket of ICMP")
+            throw IOError(errnoCode: code, reason: "connect an ICMP socket")
         }
         return number
     }

@@ -33,7 +33,7 @@ package struct Exposure: Record {
     package static let blank = Exposure()
     package static let fields: [Field] = [
         Field("addresses", \.addresses, .set(.address), "Addresses that other hosts may reach"),
-        Field("published", \.published, .records(), "Ports that lead to machines"),
+        Field("published", \.published, .records(), "Ports that are forwarded to workloads"),
     ]
 }
 

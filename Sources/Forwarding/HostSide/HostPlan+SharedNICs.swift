@@ -14,9 +14,9 @@ extension HostPlan {
         let bound = HostInterface.name(sharing: nic.name)
         guard let link = state.link(nic.name), let mac = link.mac, mac != .zero, link.master == 0 else {
             let cause =
-                "\(nic.port) can't share \(nic.name): it is missing, no Ethernet, or a member of another interface"
+                "\(nic.port) can't share \(nic.name): it is missing, not Ethernet, or a member of another interface"
             return issues.append(
-                Issue(subject: bound, cause: cause, remedy: "name the interface with the host's address"))
+                Issue(subject: bound, cause: cause, remedy: "specify the interface with the host's address"))
         }
         guard state.hasEgressHook else {
             let cause = "\(nic.port) can't share \(nic.name) with this kernel"
@@ -31,7 +31,7 @@ extension HostPlan {
         pair.sysctls = ["ipv6/disable_ipv6": "1", "ipv4/rp_filter": "1"]
         network.pairs.append(pair)
         network.promiscuous.insert(nic.name)
-        descriptions[bound] = "the shared card of \(nic.port)"
+        descriptions[bound] = "the shared NIC of \(nic.port)"
 
         let mark = HostNetwork.sharingMark
         let isGroup = "ether daddr & 01:00:00:00:00:00 == 01:00:00:00:00:00"

@@ -54,8 +54,8 @@ extension HostPlan {
             to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
         if own.contains(destination) || forward != nil {
             return (
-                forward.map { "published: on to \($0.target) port \($0.targetPort(of: port))" }
-                    ?? "to the host itself, by reach", false
+                forward.map { "published port: forwarded to \($0.target) port \($0.targetPort(of: port))" }
+                    ?? "delivered to the host itself, allowed by the reach setting", false
             )
         }
         guard let nic = state.links.first(where: { links.contains($0.index) })?.name else {
@@ -69,6 +69,6 @@ extension HostPlan {
         {
             return ("refused by the host: a private network behind \(nic)", true)
         }
-        return ("leaves by \(nic), with the host's address there", false)
+        return ("leaves via \(nic), with SNAT to that interface's address", false)
     }
 }

@@ -27,7 +27,7 @@ extension HostPlan {
             Issue(
                 subject: "\($0.key)",
                 cause: "\($0.transport) port \($0.port) of \($0.key) isn't published: the node itself uses it",
-                remedy: "publish another")
+                remedy: "publish another port")
         }
     }
 

@@ -61,8 +61,8 @@ package struct HostPlan: Sendable {
         issues += crowding.map {
             Issue(
                 subject: HostInterface.name(outsideOf: $0),
-                cause: "workloads behind \($0) have too many connections, and get no new ones",
-                remedy: "find the machine by conntrack -L, or raise net.netfilter.nf_conntrack_max")
+                cause: "workloads behind \($0) have too many connections, so new ones are refused",
+                remedy: "find the workload with conntrack -L, or raise net.netfilter.nf_conntrack_max")
         }
         exposure = Exposure(state, forwards: network.forwards)
         var own = exposure
@@ -131,7 +131,7 @@ package struct HostPlan: Sendable {
             guard !egress.families.isEmpty, families.allSatisfy({ state.exits[$0] == nil }) else { continue }
             let cause =
                 "workloads behind \(egress.router) have no egress, because the host has no default route for them"
-            issues.append(Issue(subject: egress.bound, cause: cause, remedy: "give the host one"))
+            issues.append(Issue(subject: egress.bound, cause: cause, remedy: "add a default route"))
         }
     }
 
@@ -160,28 +160,28 @@ package struct HostPlan: Sendable {
                     Issue(subject: published.owner, cause: cause, remedy: remedy, isRefusal: isRefusal))
             }
             if let rival = others.first(where: { $0.ports.overlaps(item) }) {
-                report("\(rival.owner) has it", "publish another")
+                report("\(rival.owner) already publishes it", "publish another port")
                 continue
             }
             taken.append((item, published.owner))
             if targets.isEmpty {
-                let workload = published.workload?.description ?? "the machine"
+                let workload = published.workload?.description ?? "the workload"
                 report(
-                    "\(workload) doesn't exist or has no usable address", "start it, or give it one", isRefusal: false)
+                    "\(workload) doesn't exist or has no usable address", "start it, or give it an address", isRefusal: false)
             } else if let workload = published.workload, routed.isEmpty {
                 report("the router has no route to \(workload)", "link it to that bridge", isRefusal: false)
             } else if let address = item.address, !address.isUnspecified {
                 if !targets.contains(where: { $0.family == address.family }) {
-                    report("the machine has no address of the family of \(address)", "name another")
+                    report("the workload has no address in the same family as \(address)", "use another address")
                 } else if !address.isLoopback, !knownAddresses.contains(address) {
                     // It may come later, as a floating one does.
-                    report("no host has the address \(address)", "name another", isRefusal: false)
+                    report("no host has the address \(address)", "use another address", isRefusal: false)
                 }
             }
             let tunnels = desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
             let servers = (tunnels + environment.listeners).filter { $0.contests(item) }
             if let port = servers.filter({ item.count == 1 || !$0.mayBeClient }).map(\.port).min() {
-                report("port \(port) is already in use on the host", "publish another")
+                report("port \(port) is already in use on the host", "publish another port")
             }
             for target in routed where item.address?.family ?? target.family == target.family {
                 var forward = PortForward(

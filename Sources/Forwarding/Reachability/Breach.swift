@@ -129,7 +129,7 @@ extension Topology {
     private func missing(_ party: Party) -> String? {
         switch party {
         case .port(let path) where ports[path] == nil || ports[path]?.peer != nil: "port \(path)"
-        case .device(let path) where bridges[path] == nil: "bridge \(path), nor one port of that name"
+        case .device(let path) where bridges[path] == nil: "bridge \(path), and no unique port with that name"
         case .group(let path) where securityGroups[path] == nil: "security group \(path)"
         default: nil
         }
@@ -246,14 +246,18 @@ extension Search {
             }
         }
         return
-            "no \(Service.words(Services(service..<service + 1))[0]) gets from \(client.map { "\($0.port.path)" } ?? "there") to \(server.map { "\($0.port.path)" } ?? "there")"
+            """
+            no \(Service.words(Services(service..<service + 1))[0]) gets \
+            from \(client.map { "\($0.port.path)" } ?? "the source") \
+            to \(server.map { "\($0.port.path)" } ?? "the destination")
+            """
     }
 
     func describe(_ stop: ProbeResult.Stop?) -> String {
-        guard let stop else { return " has no way there" }
-        let subject = stop.isOfAnswer ? " arrives, but its answer" : ""
+        guard let stop else { return " has no path to the destination" }
+        let subject = stop.isOfAnswer ? " arrives, but its reply" : ""
         guard let reason = stop.reason, let port = stop.port.map(prober.fabric.path) else {
-            return subject + " ends elsewhere"
+            return subject + " doesn't reach the expected port"
         }
         guard port.device.tenant == tenant ?? port.device.tenant else {
             return subject + " is dropped outside the tenant"

@@ -11,7 +11,7 @@ package final class Budget {
     }
 
     var isSpent: Bool { left < 0 }
-    var gaps: Set<Gap> { isSpent ? [Gap(text: "the search reached its bound: ask about fewer ports")] : [] }
+    var gaps: Set<Gap> { isSpent ? [Gap(text: "the search reached its limit: query fewer ports")] : [] }
 
     /// Whether this work would leave at least as much for the search.
     func affords(_ probes: Int) -> Bool { 2 * probes <= left }

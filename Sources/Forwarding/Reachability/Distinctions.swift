@@ -49,12 +49,12 @@ struct Distinctions {
             localSenders.insert(rule.ingressPortGroup.flatMap { $0.isInverted ? nil : $0.value })
         }
         if let odd = conditions.compactMap(\.ipProtocol?.value).first(where: Service.extensionHeaders.contains) {
-            gap = Gap(tenant: key.tenant, text: "\(key) names the protocol \(odd), which wasn't tried")
+            gap = Gap(tenant: key.tenant, text: "\(key) matches protocol \(odd), which wasn't analyzed")
         }
         if conditions.contains(where: {
             $0.sourceMAC != nil || $0.destinationMAC != nil || $0.dscp != nil || $0.vlan != nil
         }) {
-            gap = Gap(tenant: key.tenant, text: "\(key) reads MACs, VLANs or DSCP: only one value of each was tried")
+            gap = Gap(tenant: key.tenant, text: "\(key) matches MACs, VLANs or DSCP: only one value of each was analyzed")
         }
     }
 
@@ -89,11 +89,11 @@ struct Distinctions {
         for case let port? in model.ports.keys.map({ region.whole.ports[$0] }) {
             let tenant = port.path.device.tenant
             if !port.services.isEmpty {
-                let text = "a service in line at \(port.path) decides by itself: it was taken to let everything pass"
+                let text = "the service chain of \(port.path) can't be analyzed: it is assumed to allow all traffic"
                 found[.port(port.path)] = Distinctions(gap: Gap(tenant: tenant, text: text, mayHideWays: false))
             } else if region.dangles(port) {
                 found[.port(port.path)] = Distinctions(
-                    gap: Gap(tenant: tenant, text: "only the cluster knows where \(port.path) leads"))
+                    gap: Gap(tenant: tenant, text: "the destination of \(port.path) is known only to the cluster"))
             }
         }
         return found

@@ -142,7 +142,7 @@ extension Opening.End {
                 ? String(parts[$0][2]) : names[$0]
         }
         let start =
-            kind == "ports" ? "" : kind == "outside" && count > 0 ? "outside by " : kind + (count > 0 ? " " : "")
+            kind == "ports" ? "" : kind == "outside" && count > 0 ? "outside via " : kind + (count > 0 ? " " : "")
         return start + list(short, of: count)
             + (addresses.isEmpty ? "" : " \(preposition) \(list(addresses, of: addresses.count))")
     }

@@ -36,7 +36,7 @@ package struct ReachAnswer: Codable, Sendable {
             if let own = tenant ?? from.tenant ?? to.tenant, !budget.affords(region.weight) {
                 region = region.withoutNeighbors(of: own)
                 if region.devices != devices {
-                    found.insert(Gap(text: "paths through other tenants weren't tried, because these are too large"))
+                    found.insert(Gap(text: "paths through other tenants weren't analyzed, because those tenants are too large"))
                 }
             }
             guard budget.take(region.weight) else { break }
@@ -154,7 +154,7 @@ extension [Opening] {
         let surplus = count - ReachAnswer.mostRows
         guard surplus > 0 else { return [] }
         removeLast(surplus)
-        return ["\(surplus) more rows were left out: ask about fewer ports"]
+        return ["\(surplus) more rows were omitted: query fewer ports"]
     }
 }
 

@@ -200,12 +200,12 @@ extension Search {
             let path = server.port.path
             func add(_ text: String) { prober.gaps.insert(Gap(tenant: server.tenant, text: text)) }
             if hasStrangers, !server.port.published.isEmpty, attached.contains(path.device) {
-                add("ports that a host's attachment to \(path.device) publishes weren't tried")
+                add("ports published through a host attachment to \(path.device) weren't analyzed")
             }
             if hasStrangers, whole.assumptions.hidesClients, !named.sources.isEmpty,
                 server.declared.contains(where: published.contains)
             {
-                let text = "until selvage cluster upgrade, rules don't see the clients of published ports"
+                let text = "rules don't see the clients of published ports until you run selvage cluster upgrade"
                 for mayHideWays in [true, false] {
                     prober.gaps.insert(Gap(tenant: server.tenant, text: text, mayHideWays: mayHideWays))
                 }
@@ -213,7 +213,7 @@ extension Search {
             let range = Addresses(
                 whole.assumptions.awaited[path, default: []].map { $0.first.number..<$0.last.number + 1 })
             if named.destinations.contains(where: { !$0.isDisjoint(range) && !range.isSubset(of: $0) }) {
-                add("\(path) has no lease yet, and rules tell its possible addresses apart")
+                add("\(path) has no lease yet, and the rules depend on which address it gets")
             }
         }
         for router in region.routers {

@@ -291,7 +291,7 @@ struct Search {
             let path = end.port.path
             if case .trunk = end.port.vlan {
                 prober.gaps.insert(
-                    Gap(tenant: end.tenant, text: "tagged frames of trunks at \(path.device) weren't tried"))
+                    Gap(tenant: end.tenant, text: "tagged frames on trunks of \(path.device) weren't analyzed"))
             }
             if region.whole.bridges[path.device]?.advertised.isEmpty == false, !end.declared.isEmpty, !end.isLeased,
                 !end.declared.contains(where: { $0.family == .ipv6 })
@@ -299,7 +299,7 @@ struct Search {
                 prober.gaps.insert(
                     Gap(
                         tenant: end.tenant,
-                        text: "addresses that machines of \(path.device) make by SLAAC weren't tried"))
+                        text: "SLAAC addresses of workloads on \(path.device) weren't analyzed"))
             }
         }
         if hasStrangers {

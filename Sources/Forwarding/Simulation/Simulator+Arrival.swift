@@ -31,19 +31,19 @@ extension Simulator {
         let wasSentOn = tunnelKey & TunnelKeys.sentOn != 0
         let port = portRecords[Int(index)]
         depend(on: port.tag)
-        if isTracing { note("in", Int(index), "by tunnel with key \(hexKey(port.tunnelKey))") }
+        if isTracing { note("in", Int(index), "via tunnel with key \(hexKey(port.tunnelKey))") }
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
         if port.attachment == .remote, !wasSentOn, port.host >= 0 {
             let host = fabric.hosts[Int(port.host)]
             depend(on: host.tag)
             guard host.isReachable else { return drop(.noTunnel, at: index) }
-            if isTracing { note("out", Int(index), "on to host \(fabric.hostNames[Int(port.host)])") }
+            if isTracing { note("out", Int(index), "relayed to host \(fabric.hostNames[Int(port.host)])") }
             return emit(.remote(HostIndex(port.host), key: tunnelKey | TunnelKeys.sentOn))
         }
         guard port.attachment == .local else { return drop(.notHere, at: index) }
         // A host without a tunnel to the active port sends here. Its frames would draw traffic to a port that accepts none.
         guard carries(index, port) else { return drop(.standby, at: index) }
-        if isTracing { note("out", Int(index), "here") }
+        if isTracing { note("out", Int(index), "delivered on this host") }
         emit(.local(PortIndex(index)))
     }
 
@@ -51,7 +51,7 @@ extension Simulator {
         let bridge = bridgeRecords[Int(device)]
         depend(on: bridge.tag)
         depend(on: bridge.floodTag)
-        if isTracing { note("flood", bridge: device, "by tunnel with key \(hexKey(bridge.floodKey))") }
+        if isTracing { note("flood", bridge: device, "via tunnel with key \(hexKey(bridge.floodKey))") }
         var vlan: UInt16 = 0
         if bridge.isVLANAware {
             verdict.mask.include(.vlan)
@@ -78,7 +78,7 @@ extension Simulator {
             guard port.attachment == .local, !port.needsOwnCopy, bridge.outbound < 0, setTag(for: port, vlan) else {
                 continue
             }
-            if isTracing { note("out", Int(out), "here") }
+            if isTracing { note("out", Int(out), "delivered on this host") }
             emit(.local(PortIndex(out)))
             (key, headerIndex) = (savedKey, 0)
         }

@@ -46,7 +46,7 @@ extension Simulator {
                     return flood(bridge, port.device, vlan, from: index, packet, to: wanted, nobody: .consumed)
                 }
             }
-            if isTracing { note("bridge", bridge: port.device, "\(destination) is a group: flood") }
+            if isTracing { note("bridge", bridge: port.device, "\(destination) is broadcast or multicast: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)
         }
 
@@ -57,7 +57,7 @@ extension Simulator {
                 depend(on: tag)
                 out = known.value
                 if isTracing {
-                    note("bridge", bridge: port.device, "\(destination) was seen at port \(fabric.portPaths[Int(out)])")
+                    note("bridge", bridge: port.device, "\(destination) was learned at port \(fabric.portPaths[Int(out)])")
                 }
             }
         } else if isTracing {
@@ -79,7 +79,7 @@ extension Simulator {
         if out == index || shareSegment(out, index) { return drop(.sameSegment, at: index) }
         if portRecords[Int(out)].isInSegment {
             guard let carrier = carrier(of: out) else { return drop(.noCarrier, at: out) }
-            if isTracing, carrier != out { note("segment", Int(out), "\(fabric.portPaths[Int(carrier)]) carries") }
+            if isTracing, carrier != out { note("segment", Int(out), "\(fabric.portPaths[Int(carrier)]) is active") }
             out = carrier
         }
         guard setTag(for: portRecords[Int(out)], vlan) else { return drop(.vlanNotAllowed, at: out) }
@@ -288,7 +288,7 @@ extension Simulator {
         if isTracing {
             note(
                 "flood", bridge: device,
-                "to host \(fabric.hostNames[Int(host)]), by tunnel with key \(hexKey(bridge.floodKey))")
+                "to host \(fabric.hostNames[Int(host)]), via tunnel with key \(hexKey(bridge.floodKey))")
         }
         emit(.remote(HostIndex(host), key: bridge.floodKey))
     }

@@ -181,7 +181,7 @@ extension Simulator {
 
     mutating func deliverToRouter(_ index: Int32, _ destination: IPAddress, _ packet: borrowing SimulatedPacket) {
         verdict.isCacheable = false
-        if isTracing { note("router", router: portRecords[Int(index)].device, "\(destination) is the router's own") }
+        if isTracing { note("router", router: portRecords[Int(index)].device, "\(destination) is a local address") }
         var destination = destination
         if key.ipDestination != arrivalKey.ipDestination {
             // Reply from the address that the packet was sent to.
@@ -194,7 +194,7 @@ extension Simulator {
             key.etherType == EtherType.ipv6 ? key.ipProtocol == IPProtocol.icmpv6 : key.ipProtocol == IPProtocol.icmp,
             fabric.owns(port, destination)
         {
-            return hand(to: port, "is for the port itself")
+            return hand(to: port, "addressed to the uplink itself")
         }
         // Only hosts reassemble packets. A router's own address doesn't answer fragments.
         guard key.ipFragment == FragmentKind.none, layout.transport != 0 else { return drop(.consumed, at: index) }

@@ -30,7 +30,7 @@ extension Simulator {
         if isTracing {
             note(
                 "arp", bridge: device,
-                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+                "\(target) is \(mac) at \(fabric.portPaths[Int(found.owner)]): proxy reply from the topology")
         }
         let frame = Frame.arp(
             operation: 2, sender: (mac, target), target: (key.arpSource, sender),
@@ -53,7 +53,7 @@ extension Simulator {
         if isTracing {
             note(
                 "bridge", bridge: device,
-                "MAC of the machine at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
+                "workload MAC at \(fabric.portPaths[Int(neighbor.owner)]) is unknown: request sent only there")
         }
         deliver(to: neighbor.port, from: index, vlan, bridge, packet)
         return true
@@ -109,7 +109,7 @@ extension Simulator {
         if isTracing {
             note(
                 "nd", bridge: device,
-                "\(target) is \(mac), of \(fabric.portPaths[Int(found.owner)]): answered from the topology")
+                "\(target) is \(mac) at \(fabric.portPaths[Int(found.owner)]): proxy reply from the topology")
         }
         let frame = Frame.neighborAdvertisement(
             target: target, mac: mac,
@@ -138,7 +138,7 @@ extension Simulator {
             learnNeighbor(IPAddress(sender), key.arpSource, owner: index)
         }
         guard key.ipProtocol == 1, isOwn, sender != target else { return drop(.consumed, at: index) }
-        if isTracing { note("arp", Int(index), "\(target) is \(port.mac): answered") }
+        if isTracing { note("arp", Int(index), "\(target) is \(port.mac): reply sent") }
         answer(
             Frame.arp(
                 operation: 2, sender: (port.mac, target), target: (key.arpSource, sender),
@@ -197,7 +197,7 @@ extension Simulator {
                 learnNeighbor(IPAddress(source), key.arpSource, owner: index)
             }
             let destination = source.isUnspecified ? IPv6Address.allNodes : source
-            if isTracing { note("nd", Int(index), "\(target) is \(port.mac): answered") }
+            if isTracing { note("nd", Int(index), "\(target) is \(port.mac): reply sent") }
             answer(
                 Frame.neighborAdvertisement(
                     target: target, mac: port.mac,
@@ -274,12 +274,12 @@ extension Simulator {
             if isTracing { note("arp", Int(index), "\(address) is \(mac) (learned)") }
             return mac
         case .unreachable:
-            if isTracing { note("arp", Int(index), "\(address) doesn't answer requests for its MAC") }
+            if isTracing { note("arp", Int(index), "\(address) doesn't reply to ARP or neighbor discovery") }
             return nil
         case .unknown: break
         }
         guard port.attachment != .none else { return nil }
-        if isTracing { note("arp", Int(index), "the MAC of \(address) isn't known: request it and wait") }
+        if isTracing { note("arp", Int(index), "the MAC of \(address) is unknown: waiting for address resolution") }
         verdict.wait = NeighborQuery(port: PortIndex(index), address: address)
         verdict.isCacheable = false
         if let request = fabric.request(for: address, from: PortIndex(index)) {

@@ -157,7 +157,7 @@ extension Simulator {
         case .none: drop(.unplugged, at: index)
         case .peer: enter(port.peer, packet)
         case .local:
-            if isTracing { note("out", Int(index), "here") }
+            if isTracing { note("out", Int(index), "delivered on this host") }
             emit(.local(PortIndex(index)))
         case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
         }
@@ -207,12 +207,12 @@ extension Simulator {
         }
         if length > Int(mtu) {
             verdict.isCacheable = false
-            if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented on the way") }
+            if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented in transit") }
         }
         if isTracing {
-            let silence = state.canReach(record.tag) ? "" : ", which does not answer through its tunnel"
+            let silence = state.canReach(record.tag) ? "" : ", but the host is unreachable through its tunnel"
             let name = fabric.hostNames[Int(host)]
-            note("out", Int(port), "on host \(name), by tunnel with key \(hexKey(tunnelKey))\(silence)")
+            note("out", Int(port), "on host \(name), via tunnel with key \(hexKey(tunnelKey))\(silence)")
         }
         emit(.remote(HostIndex(host), key: tunnelKey))
     }

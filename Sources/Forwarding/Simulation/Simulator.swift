@@ -345,7 +345,7 @@ package struct Simulator: ~Copyable {
         verdict.drop = .tooManyRules
         verdict.dropPort = ingress
         if isTracing {
-            let text = "\(DropReason.tooManyRules.rawValue): over \(maxRuleSteps) steps, of which the first are shown"
+            let text = "\(DropReason.tooManyRules.rawValue): over \(maxRuleSteps) steps, trace truncated"
             verdict.trace.append(TraceLine(stage: "drop", object: trace.first?.object ?? "", text: text))
         }
     }

@@ -137,7 +137,7 @@ package struct HostReconciler: Sendable {
         }
         let own = Set(state.addresses.values.joined().map(\.address))
         tracked = installed
-        DroppedErrors.attempt("senders to a published port may not reach its new machine") {
+        DroppedErrors.attempt("clients of a published port may not reach its new workload") {
             try TrackedConnection.forget { connection in
                 egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark & HostMark.mask }
                     || connection.contradicts(installed, hostAddresses: own)
@@ -177,7 +177,7 @@ package struct HostReconciler: Sendable {
         }
         if repaired.isEmpty { return }
         let text =
-            "another program changed the state, addresses or routes of \(HostReport.list(repaired)): they were set again"
+            "another program changed the state, addresses or routes of \(HostReport.list(repaired)): they were restored"
         outcome.reports.append(HostReport(.links, text))
     }
 }

@@ -110,7 +110,7 @@ struct HostSettings {
     }
 
     private func save() {
-        DroppedErrors.attempt("the next node takes this host for a router") {
+        DroppedErrors.attempt("after a restart, the node will treat this host as a router") {
             try turnedOn.joined(separator: "\n").write(toFile: file, atomically: false, encoding: .utf8)
         }
     }

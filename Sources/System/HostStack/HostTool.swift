@@ -36,14 +36,14 @@ package struct HostTool: Sendable {
         defer { withExtendedLifetime(files) {} }
         let spawn = Spawn(
             program: program, arguments: words, input: files[0].number, output: files[1].number, error: files[2].number)
-        guard let status = wait(for: try spawn.start(), name) else { throw Failure(description: "\(name) didn't end") }
+        guard let status = wait(for: try spawn.start(), name) else { throw Failure(description: "\(name) didn't exit") }
         if status == 0 { return Self.text(of: files[1], atMost: Self.outputBytes) }
         let lines = Self.text(of: files[2], atMost: Self.complaintBytes).split(separator: "\n").prefix(2)
         throw Failure(description: "\(name) failed: \(lines.joined(separator: "; ").prefix(Self.complaintBytes))")
     }
 
     private static func file(_ text: String) throws -> Descriptor {
-        let file = Descriptor(try SystemError.check(cl_memory_file(), "make a file in memory"))
+        let file = Descriptor(try SystemError.check(cl_memory_file(), "create a file in memory"))
         let count = text.utf8.count
         if pwrite(file.number, text, count, 0) != count { throw SystemError(ENOMEM, "write a file in memory") }
         return file

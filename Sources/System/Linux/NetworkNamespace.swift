@@ -17,13 +17,13 @@ package struct NetworkNamespace: Sendable {
             return result < 0 ? result : cl_open_path("/proc/thread-self/ns/net")
         }
         return NetworkNamespace(
-            path: name, descriptor: Descriptor(try SystemError.check(number, "make a network namespace")))
+            path: name, descriptor: Descriptor(try SystemError.check(number, "create a network namespace")))
     }
 
     /// Makes a namespace and mounts it on a new file.
     package static func create(at path: String) throws -> NetworkNamespace {
         let file = Glibc.open(path, O_CREAT | O_RDONLY | O_CLOEXEC, 0o600)
-        if file < 0 { throw SystemError(errno, "make \(path)") }
+        if file < 0 { throw SystemError(errno, "create \(path)") }
         close(file)
         // Use another thread, because a thread stays in the namespace that it enters.
         let code = try onThread { () -> Int32 in
@@ -31,7 +31,7 @@ package struct NetworkNamespace: Sendable {
             if result < 0 { return result }
             return cl_mount_bind("/proc/thread-self/ns/net", path)
         }
-        try SystemError.check(code, "make the network namespace \(path)")
+        try SystemError.check(code, "create the network namespace \(path)")
         return try open(path)
     }
 

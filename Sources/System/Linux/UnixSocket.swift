@@ -26,7 +26,7 @@ package enum UnixSocket {
         address.sun_family = sa_family_t(AF_UNIX)
         withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
         let number = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | LinuxConstant.closeOnExec, 0)
-        if number < 0 { throw SystemError(errno, "make a socket") }
+        if number < 0 { throw SystemError(errno, "create a socket") }
         let descriptor = Descriptor(number)
         let result = withUnsafeBytes(of: address) {
             call(number, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count))

@@ -86,7 +86,7 @@ package struct IPsecNetlink: Sendable {
         message.attribute(XFRMA_ENCAP.number, bytes: Self.bytes([encapsulation]))
         // The kernel would announce each packet whose source a NAT has changed.
         if !state.isOutbound { message.attribute(XFRMA_MTIMER_THRESH.number, Self.mappingNewsSeconds) }
-        try socket.request(&message, "give the kernel a key for ESP")
+        try socket.request(&message, "install an ESP key in the kernel")
     }
 
     package func remove(_ state: State) throws {

@@ -12,7 +12,7 @@ extension RouteNetlink {
             info.attribute(UInt16(IFLA_INFO_KIND), "xfrm")
             info.nest(UInt16(IFLA_INFO_DATA)) { $0.attribute(UInt16(IFLA_XFRM_IF_ID), id) }
         }
-        try socket.request(&message, "make an xfrm interface")
+        try socket.request(&message, "create an xfrm interface")
     }
 
     package func move(_ name: String, toNamespace descriptor: Int32) throws {
@@ -31,6 +31,6 @@ extension RouteNetlink {
         var message = NetlinkMessage(type: UInt16(RTM_NEWROUTE), flags: UInt16(NLM_F_CREATE))
         message.append(header)
         message.attribute(UInt16(RTA_OIF.rawValue), try index(of: name))
-        try socket.request(&message, "add the route by \(name)")
+        try socket.request(&message, "add the route via \(name)")
     }
 }

@@ -46,7 +46,7 @@ package struct RouteNetlink: Sendable {
                 }
             }
         }
-        try socket.request(&message, "make the veth pair \(name)")
+        try socket.request(&message, "create the veth pair \(name)")
     }
 
     /// Makes a bridge.
@@ -59,7 +59,7 @@ package struct RouteNetlink: Sendable {
             info.attribute(1, "bridge")
             if !learns { info.nest(2) { $0.attribute(4, UInt32(0)) } }  // IFLA_BR_AGEING_TIME
         }
-        try socket.request(&message, "make bridge \(name)")
+        try socket.request(&message, "create bridge \(name)")
     }
 
     /// Makes a bridge treat link-local frames (01:80:c2:00:00:0x) like others, where it can, and not pass them to the host.
@@ -84,7 +84,7 @@ package struct RouteNetlink: Sendable {
             info.attribute(1, "vlan")
             info.nest(2) { $0.attribute(1, id) }
         }
-        try socket.request(&message, "make the VLAN interface \(name)")
+        try socket.request(&message, "create the VLAN interface \(name)")
     }
 
     package func setMAC(_ name: String, _ mac: MACAddress) throws {
@@ -101,7 +101,7 @@ package struct RouteNetlink: Sendable {
             info.attribute(1, "gretap")
             info.nest(2) { $0.flag(18) }  // IFLA_GRE_COLLECT_METADATA
         }
-        try socket.request(&message, "make the GRE interface \(name)")
+        try socket.request(&message, "create the GRE interface \(name)")
     }
 
     /// Makes a GRE interface from one address to another. It only sends frames.
@@ -130,7 +130,7 @@ package struct RouteNetlink: Sendable {
                 if isERSPAN { data.attribute(22, UInt8(1)) }  // IFLA_GRE_ERSPAN_VER
             }
         }
-        try socket.request(&message, "make the \(isERSPAN ? "ERSPAN" : "GRE") interface \(name) to \(remote)")
+        try socket.request(&message, "create the \(isERSPAN ? "ERSPAN" : "GRE") interface \(name) to \(remote)")
     }
 
     /// Makes a VXLAN interface that gets its tunnel header with each packet.
@@ -151,7 +151,7 @@ package struct RouteNetlink: Sendable {
                 data.attribute(15, port.bigEndian)  // IFLA_VXLAN_PORT
             }
         }
-        try socket.request(&message, "make the VXLAN interface \(name)")
+        try socket.request(&message, "create the VXLAN interface \(name)")
     }
 
     /// Makes a VXLAN interface for one network (RFC 7348). Its tunnel packets use this namespace, wherever the interface is.
@@ -176,7 +176,7 @@ package struct RouteNetlink: Sendable {
                 data.attribute(15, port.bigEndian)  // IFLA_VXLAN_PORT
             }
         }
-        try socket.request(&message, "make the VXLAN interface \(name)")
+        try socket.request(&message, "create the VXLAN interface \(name)")
     }
 
     /// Adds or removes an end point that a VXLAN interface sends broadcasts and frames for unknown stations to.
@@ -224,7 +224,7 @@ package struct RouteNetlink: Sendable {
                 ifi_family: UInt8(AF_BRIDGE), __ifi_pad: 0, ifi_type: 0, ifi_index: try index(of: name), ifi_flags: 0,
                 ifi_change: 0))
         message.nest(12 | 0x8000) { $0.flag(24) }  // IFLA_PROTINFO, IFLA_BRPORT_FLUSH
-        try socket.request(&message, "make the bridge forget the stations behind \(name)")
+        try socket.request(&message, "flush the MAC addresses learned on \(name)")
     }
 
     /// Stores a text with a link, at most 255 bytes.
@@ -260,7 +260,7 @@ package struct RouteNetlink: Sendable {
         message.attribute(2, bytes: address.address.bytes)  // IFA_LOCAL
         message.attribute(1, bytes: address.address.bytes)  // IFA_ADDRESS
         message.attribute(8, UInt32(0x02))  // IFA_FLAGS: IFA_F_NODAD
-        try socket.request(&message, "give \(name) the address \(address)")
+        try socket.request(&message, "add the address \(address) to \(name)")
     }
 
     package func removeAddress(_ address: InterfaceAddress, from name: String) throws {
@@ -271,7 +271,7 @@ package struct RouteNetlink: Sendable {
                 ifa_prefixlen: UInt8(address.length), ifa_flags: 0, ifa_scope: 0, ifa_index: UInt32(try index(of: name))
             ))
         message.attribute(2, bytes: address.address.bytes)  // IFA_LOCAL
-        try socket.request(&message, "take the address \(address) from \(name)")
+        try socket.request(&message, "remove the address \(address) from \(name)")
     }
 
     /// Adds a permanent neighbor entry.
@@ -320,7 +320,7 @@ package struct RouteNetlink: Sendable {
                 rtm_flags: 0))
         if destination.length > 0 { message.attribute(1, bytes: destination.address.bytes) }
         try socket.request(
-            &message, "\(isThere ? "put" : "take") \(destination) \(isThere ? "into" : "out of") table \(table)")
+            &message, "\(isThere ? "add" : "remove") \(destination) \(isThere ? "to" : "from") table \(table)")
     }
 
     /// The index of a link.

@@ -160,6 +160,6 @@ extension RouteNetlink {
         request.attribute(5, bytes: gateway.bytes)  // RTA_GATEWAY
         request.attribute(6, metric)  // RTA_PRIORITY
         request.attribute(15, table)  // RTA_TABLE
-        try socket.request(&request, "add the route to \(destination) by \(name)")
+        try socket.request(&request, "add the route to \(destination) via \(name)")
     }
 }

@@ -151,11 +151,14 @@ package final class UnderlayShaper: Sendable {
         if handle != 0, handle != own {
             throw SystemError(
                 EEXIST,
-                "make queues: interface \(name(index)) has queues of somebody else, handle \(String(handle >> 16, radix: 16)):"
+                """
+                create queues: interface \(name(index)) has another program's qdisc, \
+                handle \(String(handle >> 16, radix: 16)):
+                """
             )
         }
         if known == nil {
-            try request(socket, 36, index, handle: own, parent: root, flags: create | exclusive, "make queues") {
+            try request(socket, 36, index, handle: own, parent: root, flags: create | exclusive, "create queues") {
                 message in
                 message.attribute(1, "htb")
                 message.nest(2) { options in
@@ -181,7 +184,7 @@ package final class UnderlayShaper: Sendable {
             let parent = number == UnderlayQueues.whole ? own : own | UInt32(UnderlayQueues.whole)
             try request(
                 socket, 40, index, handle: own | UInt32(number), parent: parent, flags: create,
-                "make a queue on \(name(index))"
+                "create a queue on \(name(index))"
             ) { message in
                 message.attribute(1, "htb")
                 message.nest(2) {
@@ -200,7 +203,7 @@ package final class UnderlayShaper: Sendable {
         let isOthers = parent & 0xffff == UInt32(UnderlayQueues.others)
         for kind in isOthers ? ["fq_codel", "pfifo"] : ["pfifo"] {
             let isMade: Void? = try? request(
-                socket, 36, index, handle: 0, parent: parent, flags: create | exclusive, "bound a queue"
+                socket, 36, index, handle: 0, parent: parent, flags: create | exclusive, "set a queue's limit"
             ) { message in
                 message.attribute(1, kind)
                 if kind == "pfifo" {

@@ -80,7 +80,7 @@ package final class TLSSession {
             if result <= 0 {
                 try check(result)
                 // A memory BIO takes everything, so trying again wouldn't help.
-                throw .library("a write was not taken")
+                throw .library("a write failed")
             }
             at += Int(result)
         }
@@ -126,7 +126,7 @@ package final class TLSSession {
                 throw .untrusted(String(cString: reason))
             }
             let reason = cossl_error_reason(code)
-            if reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE { throw .untrusted("it showed none") }
+            if reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE { throw .untrusted("no certificate was presented") }
             // Alerts of the peer have reasons of 1000 and more (ssl.h, SSL_AD_REASON_OFFSET).
             if reason >= SSL_AD_REASON_OFFSET { throw .refused(text) }
             throw code == 0 ? .closed : .protocolViolation(text)

@@ -62,7 +62,7 @@ package struct PacketDescription: Sendable, Equatable {
 
     package init(parsing text: String) throws(Failure) {
         var words = text.split(whereSeparator: { $0 == " " || $0 == "," }).map(String.init)[...]
-        func fail(_ reason: String) -> Failure { Failure(description: "\(reason); say \(PacketDescription.usage)") }
+        func fail(_ reason: String) -> Failure { Failure(description: "\(reason); usage: \(PacketDescription.usage)") }
         /// An error about the value of a word: the syntax is right, so it isn't explained.
         func wrong(_ reason: String) -> Failure { Failure(description: reason) }
         func next(_ what: String) throws(Failure) -> String {
@@ -138,7 +138,7 @@ package struct PacketDescription: Sendable, Equatable {
             }
         }
         guard hasDestination else { throw fail("the destination is missing") }
-        if let source, source.family != destination.family { throw fail("source and destination are of two families") }
+        if let source, source.family != destination.family { throw fail("source and destination have different address families") }
         guard vlan <= 4094 else { throw fail("VLAN \(vlan) does not exist") }
     }
 

@@ -64,7 +64,7 @@ extension Agent {
     /// Updates the ports whose connections the datapath tracks. Returns the tags of those that changed.
     func reconcileTracking(_ control: inout Control) -> Set<Tag> {
         guard mayTrack.load(ordering: .relaxed) else { return [] }
-        let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections are slow") {
+        let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
             guard let tracker = datapath.tracker else { return .noTable }
             return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
         }

@@ -177,7 +177,7 @@ package final class ConnectionCollector: Sendable {
     private func visit(_ scope: TrackerSweep, _ batch: inout Batch, _ body: (DatapathConnection, inout Batch) -> Void) {
         // Before the first topology, all entries would seem to be left over.
         if batch.view.isIdle { return }
-        DroppedErrors.attempt("other hosts don't learn of new connections") {
+        DroppedErrors.attempt("new connections aren't replicated to other hosts") {
             try tracker.sweep(scope, now: batch.now) { body($0, &batch) }
         }
     }

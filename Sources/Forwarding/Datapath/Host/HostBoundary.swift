@@ -128,7 +128,7 @@ package struct HostBoundary: Sendable {
     package mutating func bind(_ bindings: [(interface: String, port: String, isGuarded: Bool)]) {
         if bindings.isEmpty { return }
         for binding in bindings {
-            let index = DroppedErrors.unlessGone("a machine may reach its host") {
+            let index = DroppedErrors.unlessGone("a workload may not be isolated from its host") {
                 try route.index(of: binding.interface)
             }
             guard let index else { continue }
@@ -213,8 +213,8 @@ package struct HostBoundary: Sendable {
         if names.isEmpty { return nil }
         return HostReport(
             .filters,
-            "another program removed the filters that keep machines from this host and strangers from its tunnels, at "
-                + HostReport.list(names) + ": they were made again")
+            "another program removed the filters that protect this host from workloads and unknown tunnel sources, on "
+                + HostReport.list(names) + ": they were restored")
     }
 
     /// Rules that aren't in force, for the operator.
@@ -236,7 +236,7 @@ package struct HostBoundary: Sendable {
         // On a kernel without such filters a machine loses its carrier instead. The next binding brings the interface up.
         for index in writer.failures.keys where network.rules[index] == .closed(except: []) {
             guard let link = links[index], link.mayLeadToMachine, link.isUp else { continue }
-            DroppedErrors.unlessGone("a machine may reach its host") { try route.setDown(link.name) }
+            DroppedErrors.unlessGone("a workload may not be isolated from its host") { try route.setDown(link.name) }
         }
     }
 
@@ -245,7 +245,7 @@ package struct HostBoundary: Sendable {
         let bytes = Array(ledger.text(mark: Self.mark).utf8)
         let temporary = file + ".new"
         do {
-            let action = "note the interfaces of machines in \(file)"
+            let action = "record workload interfaces in \(file)"
             let descriptor = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
             if descriptor < 0 { throw SystemError(errno, action) }
             defer { close(descriptor) }

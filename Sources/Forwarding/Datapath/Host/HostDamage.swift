@@ -21,7 +21,7 @@ public struct HostDamage: Sendable {
         reports.append(
             HostReport(
                 .queues,
-                "another program removed the queues for what machines are promised: they are made again unless it has its own there"
+                "another program removed the queues for guaranteed rates: they are restored unless it installed its own"
             ))
     }
 

@@ -45,7 +45,7 @@ package struct LinkStack: Sendable {
     package func warning(of name: String, engine: DatapathKind) -> String? {
         let warnings = links(on: name).map { link in
             guard let vlan = link.vlan else {
-                return "\(link.name) gets nothing by \(name) while a port is bound to it"
+                return "\(link.name) receives no traffic through \(name) while a port is bound to it"
             }
             return engine == .kernel
                 ? "VLAN \(vlan.id) goes to this host's \(link.name), not to the virtual network"

@@ -8,7 +8,7 @@ package struct VitalInterfaces: Sendable, Equatable {
     package private(set) var reasons: [String: String] = [:]
 
     package static let remedy =
-        "bind a spare card, share this one by card: in place of interface:, or set outside: hosts on a router"
+        "bind a spare NIC, share this one with nic: instead of interface:, or set outside: hosts on a router"
 
     package init() {}
 

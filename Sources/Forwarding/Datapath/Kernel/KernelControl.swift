@@ -85,7 +85,7 @@ final class KernelControl {
         var make = message(families.datapath, 1, version: 2)
         fill(&make)
         do {
-            try socket.request(&make, "make datapath \(name)", { self.readIndex($0) })
+            try socket.request(&make, "create datapath \(name)", { self.readIndex($0) })
         } catch let error as SystemError where error.code == EEXIST {
             // Each change must repeat the features, or the kernel resets them.
             var change = message(families.datapath, 4, version: 2)

@@ -60,7 +60,7 @@ extension KernelDatapath {
             if !state.taken.isEmpty {
                 let names = HostReport.list(state.taken)
                 damage.reports.append(
-                    HostReport(.ports, "what another program took from the kernel datapath was added again: \(names)"))
+                    HostReport(.ports, "ports that another program removed from the kernel datapath were restored: \(names)"))
             }
             return Set(ports.map { PortNumber($0.number) })
         } catch let error as SystemError where error.code == ENODEV {
@@ -81,9 +81,12 @@ extension KernelDatapath {
         return HostReport(
             .datapath,
             HostReport.authors(authors)
-                + " removed the kernel datapath \(name), which cut off all machines of this host: "
+                + " removed the kernel datapath \(name), which disconnected all workloads on this host: "
                 + (loss.failure
-                    ?? "it was made again. Open vSwitch's own daemon removes it whenever it starts with a bridge in this network namespace")
+                    ?? """
+                    it was recreated. The Open vSwitch daemon removes it whenever it starts \
+                    with a bridge in this network namespace
+                    """)
         )
     }
 }

@@ -254,7 +254,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 ?? (try? control.ports())?.first { $0.number == port.value }?.name
             try control.removePort(port.value)
             if let interface, KernelDatapath.isOwn(interface) {
-                DroppedErrors.unlessGone("a tunnel's interface stays") { try RouteNetlink().remove(interface) }
+                DroppedErrors.unlessGone("a tunnel interface is left behind") { try RouteNetlink().remove(interface) }
             }
             if interface == TunnelEnclave.interface { try encryption.end() }
         }

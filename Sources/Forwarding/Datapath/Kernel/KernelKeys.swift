@@ -94,14 +94,14 @@ final class KernelKeys: KeyTable {
     /// Starts the keeper again if it has ended, and reports what other programs did.
     func repair() -> HostReport? {
         open.withLock { open in
-            if DroppedErrors.attempt("no encrypted packet arrives", { try open?.enclave.reviveKeeper() }) == true {
+            if DroppedErrors.attempt("can't receive ESP packets", { try open?.enclave.reviveKeeper() }) == true {
                 return HostReport(
-                    .ipsec, "another program ended sel-keeper, which encrypted tunnels need: it was started again")
+                    .ipsec, "another program stopped sel-keeper, which encrypted tunnels need: it was restarted")
             }
             guard open?.wasFlushed == true else { return nil }
             open?.wasFlushed = false
             return HostReport(
-                .ipsec, "another program removed the IPsec policies, which silenced the tunnels: they were made again")
+                .ipsec, "another program removed the IPsec policies, which blocked tunnel traffic: they were restored")
         }
     }
 

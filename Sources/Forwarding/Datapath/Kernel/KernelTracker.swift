@@ -89,7 +89,7 @@ final class KernelTracker: ConnectionTracker {
     }
 
     func remove(_ connection: DatapathConnection) {
-        DroppedErrors.unlessGone("a connection that has ended goes on") {
+        DroppedErrors.unlessGone("a terminated connection remains in conntrack") {
             try table.withLock { try $0.remove(connection.tuple, zone: connection.zone) }
         }
     }
@@ -98,7 +98,7 @@ final class KernelTracker: ConnectionTracker {
     func retire() {}
 
     private func update(_ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil) {
-        DroppedErrors.unlessGone("an idle connection is taken for active") {
+        DroppedErrors.unlessGone("an idle connection is treated as active") {
             try table.withLock {
                 try $0.update(connection.tuple, zone: connection.zone, addingMark: flags, seconds: seconds)
             }

@@ -364,6 +364,6 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
 
     func statistics(of ids: [FlowID], _ body: (FlowID, FlowStatistics) -> Void) {
         send()
-        DroppedErrors.unlessGone("flows in use may be taken for idle") { try control.statistics(of: ids, body) }
+        DroppedErrors.unlessGone("active flows may be treated as idle") { try control.statistics(of: ids, body) }
     }
 }

@@ -79,9 +79,9 @@ package struct StandIn: Sendable {
                 close(listener.number)
                 _exit(0)
             }
-            Log.datapath.info("process \(process) forwards until a node starts again, for \(Self.patience) s at most")
+            Log.datapath.info("process \(process) forwards until the node restarts, for up to \(Self.patience) s")
         } catch {
-            Log.datapath.warning("nothing forwards until a node starts again: \(error)")
+            Log.datapath.warning("forwarding stops until the node restarts: \(error)")
         }
     }
 

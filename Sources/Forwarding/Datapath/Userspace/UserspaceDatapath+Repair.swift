@@ -49,7 +49,7 @@ extension UserspaceDatapath {
 
     /// Warning for a port whose interface couldn't be closed to the host's stack.
     static func warning(ofOpen reason: String) -> String {
-        "nftables doesn't keep its frames from this host's own network stack: \(reason)"
+        "nftables doesn't isolate it from the host's network stack: \(reason)"
     }
 }
 

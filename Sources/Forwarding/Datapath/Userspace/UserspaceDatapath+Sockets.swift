@@ -49,7 +49,7 @@ extension UserspaceDatapath {
             try SystemError.check(
                 cl_ring_open(
                     &ring, record.descriptor, UInt32(UserspaceLimits.slotSize), UInt32(UserspaceLimits.slots)),
-                "make the receive ring of \(name)")
+                "create the receive ring of \(name)")
             record.ring = .allocate(capacity: 1)
             record.ring?.initialize(to: ring)
         case .gre(let local):
@@ -68,7 +68,7 @@ extension UserspaceDatapath {
             }
             record.descriptor = try SystemError.check(
                 cl_raw_socket(Int32(IPProtocol.gre), collector.local.bits, Int32(UserspaceLimits.socketBuffer)),
-                "open a raw socket for copies to \(collector.remote)")
+                "open a raw socket for mirroring to \(collector.remote)")
             // Receive from the collector only, or the socket would get the tunnels' packets as well.
             try SystemError.check(
                 cl_connect_ipv4(record.descriptor, collector.remote.bits), "find a route to \(collector.remote)")

@@ -134,13 +134,13 @@ extension PolicyTables {
             if !isInward, groups.allSatisfy(\.outward.isEmpty) {
                 var invalid = Condition()
                 invalid.states = [.invalid]
-                add("invalid", "drop, of no connection", invalid, .drop)
-                add("rest", "accept, its groups let out everything", Condition(), .accept)
+                add("invalid", "drop, invalid connection state", invalid, .drop)
+                add("rest", "accept, its groups allow all outbound traffic", Condition(), .accept)
             } else {
                 for group in groups {
                     guard let chain = security.ofGroup[group.path] else { continue }
                     add(
-                        "group \(group.path.name)", "its rules", Condition(), .jump,
+                        "group \(group.path.name)", "evaluate its rules", Condition(), .jump,
                         isInward ? chain.inward : chain.outward)
                 }
                 add("rest", ReleasedText.defaultDeny(isIngress: isInward), Condition(), .drop)

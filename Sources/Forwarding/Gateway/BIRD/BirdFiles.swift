@@ -31,7 +31,7 @@ struct BirdFiles {
             let words = reason.replacing(files + ".snippet", with: "snippet").replacing(
                 candidate, with: "configuration")
             guard file != nil else { throw GatewayError("the daemon can't be configured: \(words)") }
-            trouble = "the snippet is left out: \(words)"
+            trouble = "the snippet is ignored: \(words)"
             try writeFile(text(nil), to: candidate)
             if BirdProcess.check(candidate, output: checkOutput) != nil {
                 throw GatewayError("the daemon can't be configured: \(words)")

@@ -21,7 +21,7 @@ struct BirdProcess {
             if status == 0 { return nil }
             // Warnings come first, and the error ends the check.
             return words.split(separator: "\n").last.map(String.init)
-                ?? "the daemon refuses it, and does not say why"
+                ?? "the daemon rejected it without giving a reason"
         } catch { return "\(error)" }
     }
 

@@ -36,7 +36,7 @@ struct FRRDaemon: RoutingDaemon {
         var wanted = FRRConfiguration(plan)
         var trouble = try check(wanted)
         if let words = trouble, wanted.snippet != nil {
-            trouble = "the snippet is left out: \(words)"
+            trouble = "the snippet is ignored: \(words)"
             wanted.snippet = nil
             if let words = try check(wanted) { throw GatewayError("the daemon can't be configured: \(words)") }
         } else if let words = trouble {
@@ -101,7 +101,7 @@ struct FRRDaemon: RoutingDaemon {
             // The snippet's syntax is valid, but the daemon refuses it: continue without it.
             self.configured?.snippet = nil
             try processes.start(Self.names(configured), in: namespace, configuration: own, log: log)
-            return "the snippet is left out: \(error)"
+            return "the snippet is ignored: \(error)"
         }
     }
 

@@ -48,7 +48,7 @@ struct FRRDirectory: Sendable {
         if owner != nil { mkdir("/run/selvage-frr", 0o755) }
         try makeDirectory(path)
         if let owner, chown(path, owner.user, owner.group) < 0 {
-            throw SystemError(errno, "give \(path) to user frr")
+            throw SystemError(errno, "change the owner of \(path) to frr")
         }
     }
 

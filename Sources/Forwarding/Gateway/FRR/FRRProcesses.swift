@@ -71,10 +71,10 @@ struct FRRProcesses {
     private mutating func wait(for socket: String) throws {
         for _ in 0..<500 {
             if access(socket, F_OK) == 0 { return }
-            if let (name, status) = reap() { throw GatewayError("\(name) ended at once, with status \(status)") }
+            if let (name, status) = reap() { throw GatewayError("\(name) exited at startup with status \(status)") }
             usleep(10_000)
         }
-        throw GatewayError("the daemon does not create its socket \(socket)")
+        throw GatewayError("the daemon did not create its socket \(socket)")
     }
 
     /// Checks whether a daemon ended by itself. Then ends the others, and returns its exit status once.
@@ -124,7 +124,7 @@ struct FRRProcesses {
     func check(_ text: String) throws -> String? {
         let (status, words) = try shell(["-C"], text)
         if status == 0 { return nil }
-        return Self.messages(in: words).first.map(String.init) ?? "FRRouting refuses it, and does not say why"
+        return Self.messages(in: words).first.map(String.init) ?? "FRRouting rejected it without giving a reason"
     }
 
     /// Applies configuration lines to the running daemons.
@@ -133,8 +133,8 @@ struct FRRProcesses {
         if status == 0 { return }
         let lines = Self.messages(in: words)
         // Prefer the daemon's own message to vtysh's message about the line.
-        let reason = lines.first { !$0.hasPrefix("line ") } ?? lines.last ?? "it does not say why"
-        throw GatewayError("the daemon refuses its configuration: \(reason)")
+        let reason = lines.first { !$0.hasPrefix("line ") } ?? lines.last ?? "no reason given"
+        throw GatewayError("the daemon rejected its configuration: \(reason)")
     }
 
     /// Changes the configuration of the running daemons. Kills them if that fails, because they may have applied only a part.

@@ -40,7 +40,7 @@ struct FRRTerminal {
             answer.removeLast(4)
             guard status == 0 else {
                 throw GatewayError(
-                    "the daemon does not answer \"\(command)\": \(String(decoding: answer, as: UTF8.self))")
+                    "the daemon failed to run \"\(command)\": \(String(decoding: answer, as: UTF8.self))")
             }
             return answer
         }

@@ -19,7 +19,7 @@ func writeFile(_ text: String, to file: String, mode: mode_t = 0o600) throws {
 
 /// Makes a directory that only daemons of the same user can read, unless it exists.
 func makeDirectory(_ path: String) throws {
-    if mkdir(path, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "make \(path)") }
+    if mkdir(path, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "create \(path)") }
 }
 
 /// File that receives the output of daemons.

@@ -9,7 +9,7 @@ struct DaemonSocket {
     /// - Parameter patienceSeconds: timeout of each read and write.
     init(_ path: String, patienceSeconds: Int) throws {
         let number = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        if number < 0 { throw SystemError(errno, "make a socket") }
+        if number < 0 { throw SystemError(errno, "create a socket") }
         socket = Descriptor(number)
         var patience = timeval(tv_sec: patienceSeconds, tv_usec: 0)
         let size = socklen_t(MemoryLayout<timeval>.size)

@@ -87,7 +87,7 @@ final class DaemonThread<Orders: Sendable & Equatable>: Sendable {
         var status = shared.withLock { $0.status }
         var sessions = peers.map { PeerStatus($0) }
         do { if status.isRunning { sessions = try query() } } catch {
-            status.problem = status.problem ?? "the daemon does not answer: \(error)"
+            status.problem = status.problem ?? "the daemon is not responding: \(error)"
         }
         for peer in status.peers {
             if let at = sessions.firstIndex(where: { $0.address == peer.address }) {

@@ -23,7 +23,7 @@ struct ProcessWatch {
     /// - Parameter shutdownRelay: graceful end of the daemons; `nil`: they are killed.
     init(_ processes: [Int32], shutdownRelay: GracefulShutdownRelay?) throws {
         var ends: [Int32] = [-1, -1]
-        try SystemError.check(cl_pipe(&ends), "make a pipe")
+        try SystemError.check(cl_pipe(&ends), "create a pipe")
         let end = Descriptor(ends[0])
         leash = Descriptor(ends[1])
         let list = processes.map { "\($0)" }.joined(separator: " ")

@@ -58,7 +58,7 @@ package final class UnderlayDaemon: Sendable {
     /// Ends a daemon that an earlier run left, and removes the host addresses that were added for it. Does nothing without such a daemon.
     package static func end(directory: String) {
         guard access(directory, F_OK) == 0, let daemon = try? UnderlayProcess(directory) else { return }
-        Log.gateway.info("underlay: the daemon of an earlier run ends, because no underlay is configured now")
+        Log.gateway.info("underlay: stopping the previous run's daemon, because no underlay is configured now")
         daemon.end()
     }
 }

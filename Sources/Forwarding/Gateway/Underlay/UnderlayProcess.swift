@@ -64,21 +64,21 @@ struct UnderlayProcess: Sendable {
         if let ours = birds.first(where: isOurs) { return try writeFile("\(ours.pid)", to: numberFile) }
         if let other = birds.first {
             throw GatewayError(
-                "another BIRD runs on this host, process \(other.pid), and each would take the other's routes away: "
-                    + "end it, as with systemctl disable --now bird")
+                "another BIRD runs on this host, process \(other.pid), and each would remove the other's routes: "
+                    + "stop it, for example with systemctl disable --now bird")
         }
         for file in [bird.socket, numberFile] { unlink(file) }
         let (status, words) = try ShortProgram.run(
             program,
             ["bird", "-c", bird.configuration, "-s", bird.socket, "-P", numberFile] + (isRecovering ? ["-R"] : []),
             output: bird.checkOutput, niceness: routingNiceness)
-        if status != 0 { throw GatewayError("the host's routing daemon does not start: \(words)") }
+        if status != 0 { throw GatewayError("the host's routing daemon failed to start: \(words)") }
         // The daemon writes its process ID only after the process that started it has ended.
         for _ in 0..<Self.patience {
             if runs, access(bird.socket, F_OK) == 0 { return }
             usleep(10_000)
         }
-        throw GatewayError("the host's routing daemon ends at once: see \(files).log")
+        throw GatewayError("the host's routing daemon exited at startup: see \(files).log")
     }
 
     /// All BIRD daemons in this network namespace.

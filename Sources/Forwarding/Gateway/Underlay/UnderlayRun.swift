@@ -55,7 +55,7 @@ struct UnderlayRun: Sendable {
             problem: supervisor.startFailure ?? configurationFailure ?? omittedPart,
             announced: plan.loopbacks.map { Prefix($0, length: $0.family.width) },
             peers: plan.peers.filter { cards[$0.address] == nil }
-                .map { PeerStatus($0, problem: "no card has an address in its network") })
+                .map { PeerStatus($0, problem: "no NIC has an address in the peer's subnet") })
     }
 
     mutating func step() {
@@ -66,7 +66,7 @@ struct UnderlayRun: Sendable {
             if !wasRunning { supervisor.started(now: now) }
             followCards()
         } else if wasRunning {
-            Log.gateway.warning("the routing daemon of the host ended, and is started again")
+            Log.gateway.warning("the host's routing daemon exited: restarting it")
             supervisor.ended(now: now)
         } else if supervisor.mayStart(now: now) {
             do { try start(isRecovering: true) } catch {

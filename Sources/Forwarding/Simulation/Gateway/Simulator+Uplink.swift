@@ -16,7 +16,7 @@ extension Simulator {
         guard key.etherSource == uplink.mac else { return drop(.spoofedMAC, at: index) }
         guard uplink.attachment == .local else { return drop(.unplugged, at: port.companion) }
         guard uplink.isEnabled else { return drop(.portDisabled, at: port.companion) }
-        if isTracing { note("out", Int(port.companion), "here, from its daemon") }
+        if isTracing { note("out", Int(port.companion), "sent by the routing daemon on this host") }
         emit(.local(PortIndex(port.companion)))
     }
 
@@ -31,12 +31,12 @@ extension Simulator {
         case EtherType.arp:
             // Replies to the daemon's requests also go to the router, which learns from them. The router alone answers requests.
             verdict.isCacheable = false
-            if key.ipProtocol == 2, !isGroup { hand(to: port, "replies to the daemon's request") }
+            if key.ipProtocol == 2, !isGroup { hand(to: port, "reply to the routing daemon") }
             return false
         case EtherType.ipv4, EtherType.ipv6: return isForDaemon(index, port, isGroup)
         default:
             // Protocols directly on Ethernet, such as IS-IS.
-            hand(to: port, "isn't IP")
+            hand(to: port, "non-IP frame")
             return true
         }
     }
@@ -54,7 +54,7 @@ extension Simulator {
             prefix: rounded(min(link.length, destination.commonPrefix(link.address) + 1), width))
         if link.contains(destination) {
             if isV4 {
-                hand(to: port, "is for a group of the link")
+                hand(to: port, "link-local multicast")
                 return true
             }
             return isDiscovery(port, isForAll: true)
@@ -68,7 +68,7 @@ extension Simulator {
         case IPProtocol.tcp, IPProtocol.udp: break
         default:
             // OSPF and the like.
-            hand(to: port, "isn't TCP, UDP, SCTP or ICMP")
+            hand(to: port, "protocol other than TCP, UDP, SCTP or ICMP")
             return true
         }
         verdict.mask.include(.ipFragment)
@@ -76,7 +76,7 @@ extension Simulator {
         verdict.mask.include(.destinationPort)
         if key.ipProtocol == IPProtocol.udp {
             guard DaemonPorts.liveness.contains(key.destinationPort) else { return false }
-            hand(to: port, "is BFD")
+            hand(to: port, "BFD packet")
             return true
         }
         if key.destinationPort != DaemonPorts.bgp {
@@ -90,7 +90,7 @@ extension Simulator {
             verdict.mask.includeSource(prefix: width)
             guard peers.contains(key.ipSource) else { return false }
         }
-        hand(to: port, "is BGP")
+        hand(to: port, "BGP packet")
         return true
     }
 
@@ -106,7 +106,7 @@ extension Simulator {
         }
         if type == ICMPv6.neighborSolicitation || !isForAll && type != ICMPv6.neighborAdvertisement { return false }
         verdict.isCacheable = false
-        hand(to: port, isForAll ? "is for a group of the link" : "replies to the daemon's request")
+        hand(to: port, isForAll ? "link-local multicast" : "reply to the routing daemon")
         return type != ICMPv6.neighborAdvertisement
     }
 

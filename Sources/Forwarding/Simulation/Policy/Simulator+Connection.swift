@@ -47,7 +47,7 @@ extension Simulator {
         // A device further on may send the packet back with source and destination exchanged. It then looks like an answer, unless
         // the ports differ.
         for use in verdict.connections where use.zone == place.device && use.isNew && use.tuple.reversed == tuple {
-            if isTracing { noteState("established, return", tuple, place) }
+            if isTracing { noteState("established, reply", tuple, place) }
             return .establishedReturn
         }
         // A device's reply to a packet, such as a reset, belongs to that packet's connection.
@@ -61,7 +61,7 @@ extension Simulator {
                 zone: place.device, tuple: tuple, isNew: false, isReturn: match.isReturn, opensBlocked: match.isBlocked)
             verdict.connections.append(use)
             if use.opensBlocked { demandVouching(tuple, place) }
-            if isTracing { noteState(match.isReturn ? "established, return" : "established", tuple, place) }
+            if isTracing { noteState(match.isReturn ? "established, reply" : "established", tuple, place) }
             return kind(of: use, place)
         }
         var begins = mayBegin

@@ -22,7 +22,7 @@ extension Simulator {
     ) -> Bool {
         guard isForServer(program), isDatagram(to: DHCPMessage.serverPort) else { return false }
         guard let message = DHCPMessage(dhcpPayload(packet)), message.isRequest else {
-            if isTracing { note("dhcp", Int(index), "not a message of a client") }
+            if isTracing { note("dhcp", Int(index), "not a client message") }
             drop(.malformed, at: index)
             return true
         }
@@ -61,7 +61,7 @@ extension Simulator {
         _ message: DHCPMessage, _ program: DHCPProgram, _ index: Int32, _ port: InPlace<PortRecord>
     ) {
         guard let client = client(message, program, port) else {
-            if isTracing { note("dhcp", Int(index), "\(message.kind) of \(message.mac): no network for this client") }
+            if isTracing { note("dhcp", Int(index), "\(message.kind) by \(message.mac): no network for this client") }
             return drop(.noLease, at: index)
         }
         let asked = message.address(DHCPMessage.Option.requestedAddress)
@@ -72,8 +72,8 @@ extension Simulator {
                     let reason =
                         client.lease.pool.count == 0
                         ? "the port has no address, and dhcp has no range"
-                        : "no address of \(client.network.subnet.subnet) is left"
-                    note("dhcp", Int(index), "\(message.mac) asks: \(reason)")
+                        : "no free address in \(client.network.subnet.subnet)"
+                    note("dhcp", Int(index), "no offer for \(message.mac): \(reason)")
                 }
                 return drop(.noLease, at: index)
             }
@@ -95,7 +95,7 @@ extension Simulator {
         case .decline:
             guard let asked, hasLease(IPAddress(asked), client.lease) else { return }
             if isTracing {
-                note("dhcp", Int(index), "\(message.mac) found \(asked) in use: it isn't leased for a while")
+                note("dhcp", Int(index), "\(message.mac) found \(asked) in use: temporarily excluded from leasing")
             }
             decline(IPAddress(asked), client.lease)
         case .release:
@@ -162,7 +162,7 @@ extension Simulator {
         // A relay gets the answer from the address that it used, even if that belongs to another network.
         let isToAll = key.ipDestination.high >> 32 == 0xffff_ffff
         let server = isToAll ? network.server : key.ipDestination.v4 ?? network.server
-        if isTracing { note("dhcp", Int(index), "\(asked.kind) of \(asked.mac): \(kind) \(address), from \(server)") }
+        if isTracing { note("dhcp", Int(index), "\(asked.kind) by \(asked.mac): \(kind) \(address), from \(server)") }
         var answer = DHCPMessage(kind, isRequest: false, transaction: asked.transaction, mac: asked.mac)
         answer.isBroadcast = asked.isBroadcast || kind == .nak && asked.relay.bits != 0
         answer.relay = asked.relay

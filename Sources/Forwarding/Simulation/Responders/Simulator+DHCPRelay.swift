@@ -64,7 +64,7 @@ extension Simulator {
                 if isTracing {
                     let outcome =
                         ownRoute(to: server, from: index) == nil ? "no route" : "relayed from \(agent.address)"
-                    note("dhcp", Int(index), "request of \(key.etherSource): \(outcome) to \(server)")
+                    note("dhcp", Int(index), "request from \(key.etherSource): \(outcome) to \(server)")
                 }
                 send(payload, from: agent.address, index, to: server, port: key.destinationPort, mac: nil)
             }
@@ -80,7 +80,7 @@ extension Simulator {
         }
         do {
             let delivery = try agent.deliver(reply)
-            if isTracing { note("dhcp", Int(index), "reply of \(key.ipSource): relayed to \(delivery.address)") }
+            if isTracing { note("dhcp", Int(index), "reply from \(key.ipSource): relayed to \(delivery.address)") }
             let linkLocal = IPAddress(IPv6Address.linkLocal(for: portRecords[Int(index)].mac))
             let source = delivery.address.v6?.isLinkLocal == true ? linkLocal : agent.address
             send(delivery.payload, from: source, index, to: delivery.address, port: delivery.port, mac: delivery.mac)

@@ -56,7 +56,7 @@ extension Simulator {
             return true
         }
         guard let message = DHCPv6Message(relays?.message ?? bytes) else {
-            if isTracing { note("dhcp6", Int(index), "not a message of a client") }
+            if isTracing { note("dhcp6", Int(index), "not a client message") }
             drop(.malformed, at: index)
             return true
         }
@@ -256,7 +256,7 @@ extension Simulator {
             let who = client.relays.map { "\($0.client)" } ?? "\(key.etherSource)"
             note(
                 "dhcp6", Int(client.index),
-                "\(client.message.kind) of \(who): \(message.kind)\(words.isEmpty ? "" : " ")\(words), from \(source)"
+                "\(client.message.kind) by \(who): \(message.kind)\(words.isEmpty ? "" : " ")\(words), from \(source)"
             )
         }
         self.answer(

@@ -28,7 +28,7 @@ extension Simulator {
         let client = BridgeClient(
             tenant: port.tenant, port: port.tag, mac: key.etherSource, serverMAC: key.etherDestination,
             address: key.ipSource, serverAddress: Metadata.address, sourcePort: key.sourcePort, service: .metadata)
-        if isTracing { note("metadata", Int(index), "a TCP segment for the metadata of this port") }
+        if isTracing { note("metadata", Int(index), "a TCP segment for the metadata service") }
         verdict.bridgeSegment = BridgeSegment(segment, client: client, resolvers: [])
         if verdict.drop == nil { verdict.drop = .consumed }
         return true

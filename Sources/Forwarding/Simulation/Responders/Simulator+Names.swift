@@ -131,11 +131,11 @@ extension Simulator {
             let words = wanted.map(\.description).joined(separator: ", ")
             return (
                 query.answer(records, authority: records.isEmpty ? [start] : []),
-                wanted.isEmpty ? "none of that type" : words
+                wanted.isEmpty ? "no record of that type" : words
             )
         }
         if program.service.resolvers.isEmpty || !query.wantsRecursion {
-            return (query.answer(code: .refused, isOwn: false), "not a name of the tenant, and not forwarded")
+            return (query.answer(code: .refused, isOwn: false), "not in the tenant's domain, and not forwarded")
         }
         if program.service.resolvers == NameService.hostResolvers { return (nil, "forwarded to the host's servers") }
         return (nil, "forwarded to \(program.service.resolvers[0])")

@@ -46,7 +46,7 @@ extension Simulator {
             return true
         }
         for speaker in fabric.speakers(program) {
-            if isTracing { note("ra", Int(index), "router solicitation: answered by \(speaker.source)") }
+            if isTracing { note("ra", Int(index), "router solicitation: advertisement sent from \(speaker.source)") }
             answer(
                 source.isUnspecified
                     ? speaker.frame(to: .multicast(for: .allNodes), .allNodes)

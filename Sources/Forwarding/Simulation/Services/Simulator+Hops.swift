@@ -119,7 +119,7 @@ extension Simulator {
         portsEnteredByAll += 1
         if isTracing {
             note(
-                "service", Int(index), "returns, \(isSent ? "sent by" : "for") \(fabric.portPaths[Int(entry.port)])")
+                "service", Int(index), "returned by the service, \(isSent ? "sent by" : "destined for") \(fabric.portPaths[Int(entry.port)])")
         }
         guard port.isEnabled else { return drop(.portDisabled, at: entry.port) }
         if isSent {
@@ -265,7 +265,7 @@ extension Simulator {
         if hop.hop.vlan != 0 { setTag(hop.hop.vlan) }
         if isTracing {
             let tag = hop.hop.vlan == 0 ? "" : " with VLAN \(hop.hop.vlan)"
-            note("service", Int(index), "goes through \(fabric.portPaths[Int(entry)])\(tag)")
+            note("service", Int(index), "redirected through \(fabric.portPaths[Int(entry)])\(tag)")
             let back = fabric.portPaths[Int(hop.entry(isSent: !isSent))]
             verdict.detours.append(Verdict.Detour(back: back, header: headerNow()))
         }
@@ -273,7 +273,7 @@ extension Simulator {
         if port.side != .machine, let reason = threatToHosts(at: port.side) { return drop(reason, at: entry) }
         if !fabric.tables.mirrors.isEmpty { mirrorDeparture(entry, from: index, port, isDetour: true) }
         if port.attachment == .local {
-            if isTracing { note("out", Int(entry), "here") }
+            if isTracing { note("out", Int(entry), "delivered on this host") }
             return emit(.local(PortIndex(entry)))
         }
         sendRemote(port.host, key: port.tunnelKey, from: entry, packet)

@@ -59,7 +59,7 @@ extension Simulator {
         depend(on: .group(group, vlan: vlan, bridge: bridge.tag))
         let routers = routerPorts(group.family, vlan, bridge)
         if members.isEmpty, floodsUnknown(device) {
-            if isTracing { note("bridge", bridge: device, "nobody joined \(group): flooded") }
+            if isTracing { note("bridge", bridge: device, "no listeners for \(group): flooded") }
             return .all
         }
         var wanted = Set(routers)
@@ -76,7 +76,7 @@ extension Simulator {
         }
         if isTracing {
             let names = wanted.sorted().map { fabric.portPaths[Int($0)].description }.joined(separator: ", ")
-            note("bridge", bridge: device, names.isEmpty ? "nobody joined \(group)" : "\(group) is joined at \(names)")
+            note("bridge", bridge: device, names.isEmpty ? "no listeners for \(group)" : "\(group) has listeners at \(names)")
         }
         return .ports(wanted.sorted())
     }
@@ -147,7 +147,7 @@ extension Simulator {
         let tag = portRecords[Int(index)].tag
         let router = GroupMember(group: nil, family, vlan: vlan, bridge: bridge.tag, port: tag)
         verdict.learned.append(.member(router, seconds: GroupTimes.router))
-        if isTracing { note("igmp", Int(index), "a multicast router is here") }
+        if isTracing { note("igmp", Int(index), "multicast router detected") }
     }
 
     /// Learns that a machine joined or left a group.

@@ -45,7 +45,7 @@ extension Simulator {
             if isTracing {
                 let name = fabric.tables.policy.poolPath(index).map { "pool \($0.name)" } ?? "its pool"
                 noteTranslation(
-                    "no member of \(name) takes connections"
+                    "no member of \(name) accepts connections"
                         + (pool?.locality == .require ? " on this host, as its locality requires" : ""), place)
             }
             verdict.isCacheable = false
@@ -79,7 +79,7 @@ extension Simulator {
             guard TrackingLabel.hash(ofTarget: member.address, port: port) == hash else { continue }
             // Rows decide where datagrams go instead, so the entry gets its rows in any case.
             guard isAmidConnection || assumed?.sourcePort != nil || takesPackets(member, pool, place) else { break }
-            return redirect(to: member.address, port: port, isFloating: false, "tracked", place)
+            return redirect(to: member.address, port: port, isFloating: false, "tracked connection", place)
         }
         return obstruct(.otherTarget)
     }
@@ -96,7 +96,7 @@ extension Simulator {
                 member.state != .down,
                 member.isLocal || pool.locality != .require, isHealthy(member, pool, own, place)
             {
-                return (member, "like the client's last connection")
+                return (member, "session persistence")
             }
             assumed?.isBalancedByNode = true
         }
@@ -167,17 +167,17 @@ extension Simulator {
         case .roundRobin:
             let turn = state.turn(of: own)
             let member = pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])]
-            return (member, "by turns", mix(turn | 1 << 63, own.bits))
+            return (member, "round robin", mix(turn | 1 << 63, own.bits))
         case .sourceHash:
             verdict.mask.includeSource(prefix: 128)
             let hash = mix(key.ipSource.high ^ 0x5e1f_ba1a, key.ipSource.low &+ 0x9e37_79b9_7f4a_7c15)
-            return (draw(pool, hash), "by the client's address", hash)
+            return (draw(pool, hash), "source address hash", hash)
         case .maglev:
             let hash = translating.tuple?.directedHash(0x6d61_676c_6576) ?? 0
-            return (draw(pool, hash), "by hash", hash)
+            return (draw(pool, hash), "flow hash", hash)
         case .leastConnections:
             let hash = translating.tuple?.directedHash(0x1ea5) ?? 0
-            return (leastUsed(pool, hash, own, place), "with the fewest connections", hash)
+            return (leastUsed(pool, hash, own, place), "least connections", hash)
         }
     }
 
@@ -198,7 +198,7 @@ extension Simulator {
         // Members that get one value more differ between ports, and between networks. Routers always match the first byte.
         turn += mix(portRecords[Int(ingressPort)].tag.bits ^ key.words[11] >> 56, own.bits) >> 32
         return (
-            pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])], "by source port",
+            pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])], "selected by source port",
             mix(turn | 1 << 63, own.bits)
         )
     }

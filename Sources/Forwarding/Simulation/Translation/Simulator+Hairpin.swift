@@ -42,7 +42,7 @@ extension Simulator {
                 continue
             }
             if isTracing {
-                noteTranslation("an answer to \(match.original), between neighbors: taken to the router", place)
+                noteTranslation("hairpin reply to \(match.original): redirected to the router", place)
             }
             key.etherDestination = own.mac
             written.include(.etherDestination)
@@ -78,7 +78,7 @@ extension Simulator {
         guard mayBegin, let port = freeSourcePort(for: tuple, of: tuple, place) else { return true }
         translating.isDirect = true
         return propose(
-            tuple, tuple, source: port == tuple.sourcePort ? nil : tuple.source, port: port, "as its own port is taken",
+            tuple, tuple, source: port == tuple.sourcePort ? nil : tuple.source, port: port, "source port collision",
             place)
     }
 

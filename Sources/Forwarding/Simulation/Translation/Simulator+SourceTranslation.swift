@@ -42,7 +42,7 @@ extension Simulator {
                     if let match = translating.match { return finish(match, place) }
                 }
                 if isTracing {
-                    noteTranslation("source \(key.ipSource) becomes \(floating.address), its floating address", place)
+                    noteTranslation("SNAT \(key.ipSource) -> \(floating.address), floating IP", place)
                 }
                 setSource(floating.address, port: nil)
                 return true
@@ -89,7 +89,7 @@ extension Simulator {
         {
             if assumed != nil { return obstruct(.sourceNAT) }
             // An inside client with a floating address of its own appears under that address.
-            return propose(original, tuple, source: floating.address, port: nil, "its floating address", place)
+            return propose(original, tuple, source: floating.address, port: nil, "floating IP", place)
         } else if let target {
             request = sourceRequest(target, tuple, place, toward: next)
             if request == nil { return refuse(.notTranslatable, place) }
@@ -97,7 +97,7 @@ extension Simulator {
             // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
             if let port = neighborPort(view, place, tuple, of: original, toward: next) {
                 return propose(
-                    original, tuple, source: tuple.source, port: port, "as client and server are neighbors", place)
+                    original, tuple, source: tuple.source, port: port, "hairpin on the same subnet", place)
             }
             request = masquerade(tuple, .translation, place, toward: next)
         } else if portRecords[Int(place.outPort)].isOutside, ingressPort >= 0,
@@ -117,13 +117,13 @@ extension Simulator {
             }
             let isSame = port == tuple.sourcePort
             return propose(
-                original, tuple, source: isSame ? nil : tuple.source, port: port, "as its own port is taken", place)
+                original, tuple, source: isSame ? nil : tuple.source, port: port, "source port collision", place)
         }
         if assumed != nil { return obstruct(.sourceNAT) }
         // Connections without ports or an identifier couldn't be told apart.
         guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
         switch state.source(for: request) {
-        case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new", place)
+        case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new connection", place)
         case .pending, .exhausted: return refuse(.portsExhausted, place)
         }
     }
@@ -172,7 +172,7 @@ extension Simulator {
             if let port { reply.destinationPort = port }
             if isTracing {
                 noteTranslation(
-                    "source \(name(tuple.source, tuple.sourcePort)) becomes \(name(source, port)), \(why)", place)
+                    "SNAT \(name(tuple.source, tuple.sourcePort)) -> \(name(source, port)), \(why)", place)
             }
             setSource(source, port: port)
         }

@@ -79,7 +79,7 @@ extension Simulator {
                 case .replaced, .down: translating.match = nil
                 }
             }
-            return redirect(to: floating.target, port: nil, isFloating: true, "by floating address", place)
+            return redirect(to: floating.target, port: nil, isFloating: true, "floating IP", place)
         }
         var target: TargetRecord?
         switch view.pointee.vips.isEmpty ? .none : findVIP(view, place) {
@@ -131,7 +131,7 @@ extension Simulator {
             translating.match = nil
             translating.isRedirected = mayBegin
         }
-        if isTracing { noteTranslation("destination \(key.ipDestination) is \(machine), by floating address", place) }
+        if isTracing { noteTranslation("DNAT \(key.ipDestination) -> \(machine), floating IP", place) }
         setDestination(machine, port: nil)
         translating.isStatic = true
         return true
@@ -212,7 +212,7 @@ extension Simulator {
                     TrackingLabel.hash(ofTarget: $0, port: number) == tracked
                 } ?? address
         }
-        return redirect(to: address, port: port, isFloating: false, "new", place)
+        return redirect(to: address, port: port, isFloating: false, "new connection", place)
     }
 
     /// Translates the destination of a new connection.
@@ -222,7 +222,7 @@ extension Simulator {
         guard mayBegin, translating.tuple != nil else { return refuse(.noTranslation, place) }
         if isTracing {
             noteTranslation(
-                "destination \(name(key.ipDestination, key.destinationPort)) is \(name(address, port)), \(why())", place
+                "DNAT \(name(key.ipDestination, key.destinationPort)) -> \(name(address, port)), \(why())", place
             )
         }
         verdict.mask.includeDestination(prefix: 128)
@@ -242,8 +242,8 @@ extension Simulator {
             setDestination(match.original.source, port: match.original.sourcePort)
         }
         if isTracing {
-            let text = match.side == .reply ? "return of" : "packet of"
-            noteTranslation("\(text) \(match.original), translated to \(match.reply.reversed)", place)
+            let text = match.side == .reply ? "reply to" : "existing connection"
+            noteTranslation("\(text) \(match.original), mapped to \(match.reply.reversed)", place)
         }
         use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
         return true

@@ -21,7 +21,7 @@ extension Simulator {
             var inner = quoted
             inner.source = floating.target
             if isTracing {
-                noteTranslation("error about \(quoted) is for \(floating.target), by floating address", place)
+                noteTranslation("ICMP error about \(quoted): DNAT to \(floating.target), floating IP", place)
             }
             setDestination(floating.target, port: nil)
             self.quoted = inner
@@ -47,7 +47,7 @@ extension Simulator {
             translating.errorQuote = match.reply
             if match.reply.destination != match.original.source { translating.errorSource = match.reply.destination }
         }
-        if isTracing { noteTranslation("error about \(quoted), of connection \(match.original)", place) }
+        if isTracing { noteTranslation("ICMP error about \(quoted), related to \(match.original)", place) }
         return true
     }
 

@@ -34,7 +34,7 @@ extension Simulator {
                 "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isEntry ? ", published" : ""))
         }
         guard vip.clients.isEmpty || vip.clients.contains(where: { readSource(in: $0) }) else {
-            if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't among its clients") }
+            if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't an allowed client") }
             drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }

@@ -67,9 +67,9 @@ package struct ChainKeeper: Sendable {
             HostReport(
                 .chains,
                 HostReport.authors(authors.isEmpty ? lateAuthors() : authors)
-                    + " removed the chains of nftables that keep machines from this host's own network stack, at "
+                    + " removed the nftables chains that isolate workloads from the host's network stack, on "
                     + HostReport.list(repairs.opened) + ": "
-                    + (failure ?? "they were made again. Rules that begin with \"flush ruleset\" remove them each time")
+                    + (failure ?? "they were restored. Rulesets that begin with \"flush ruleset\" remove them each time")
             )
         )
     }

@@ -25,7 +25,7 @@ package struct FilterWriter: Sendable {
     /// Finds the interfaces with filters of an earlier run. The next ``apply(_:)`` removes those that it doesn't want.
     package mutating func inherit() -> [Int32: Set<TrafficFilter>] {
         var found: [Int32: Set<TrafficFilter>] = [:]
-        let effect: StaticString = "filters of an earlier run may stay"
+        let effect: StaticString = "filters from a previous run may remain"
         let holders = DroppedErrors.attempt(effect) { [control] in try control.holders() }
         for (index, holder) in holders ?? [:] {
             let filters = DroppedErrors.unlessGone(effect) { try control.filters(of: index, holder).own }

@@ -27,7 +27,7 @@ package struct IngressGuard: Sendable {
 
     /// All chains of the table, by interface.
     package func chains() throws -> [String: Chain] {
-        let list = try tables.socket.list(Self.table.message(.getChain), "list chains of nftables", Self.read)
+        let list = try tables.socket.list(Self.table.message(.getChain), "list nftables chains", Self.read)
         return Dictionary(list.map { ($0.interface, $0.chain) }, uniquingKeysWith: { _, last in last })
     }
 
@@ -42,13 +42,13 @@ package struct IngressGuard: Sendable {
         let old = known == nil ? [] : [deletion(interface)]
         try tables.commit(
             [Self.table.message(.newTable)] + old + [chain] + vlans.sorted().map { pass($0, interface) },
-            "keep frames of \(interface) from this host's own network stack")
+            "isolate \(interface) from the host's network stack")
     }
 
     /// Opens interfaces to the host's stack again, all or none.
     package func open(_ interfaces: [String]) throws {
         try tables.commit(
-            interfaces.map(deletion), "give \(interfaces.joined(separator: ", ")) back to this host's own network stack"
+            interfaces.map(deletion), "release \(interfaces.joined(separator: ", ")) to the host's network stack"
         )
     }
 

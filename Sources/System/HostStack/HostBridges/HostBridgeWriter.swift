@@ -37,12 +37,12 @@ package struct HostBridgeWriter: Sendable {
             // Without the bridge its guests would reach the host, and an undo couldn't reconnect them.
             if isUsedByHost ? survey.hasOnlyGuests(link.name) : !survey.members(of: link.name).isEmpty {
                 if link.has(.up) {
-                    DroppedErrors.unlessGone("guests reach each other without ports") { try route.setDown(link.name) }
+                    DroppedErrors.unlessGone("guests can bypass the virtual network") { try route.setDown(link.name) }
                 }
                 guarded.insert(link.name)
                 continue
             }
-            DroppedErrors.unlessGone("a former host bridge stays") {
+            DroppedErrors.unlessGone("an unused host bridge is left behind") {
                 if link.alias == HostBridgeSurvey.createdAlias, !isUsedByHost { return try route.remove(link.name) }
                 setSysctl(
                     "net/ipv6/conf/\(link.name)/disable_ipv6", sysctlValue("net/ipv6/conf/default/disable_ipv6") ?? "0")
@@ -97,7 +97,7 @@ package struct HostBridgeWriter: Sendable {
     package mutating func writeRelays(_ relays: Set<GuestRelay>, _ survey: HostBridgeSurvey) -> [String: String] {
         let existing = Set(survey.relays)
         for old in existing.subtracting(relays) {
-            DroppedErrors.unlessGone("the relay of a former guest stays") { try route.remove(old.peerName) }
+            DroppedErrors.unlessGone("a removed guest's relay is left behind") { try route.remove(old.peerName) }
         }
         let table = Self.relayTable
         var (chains, guests, failures): ([String: [NetlinkMessage]], [String: String], [String: String]) = (

@@ -42,7 +42,7 @@ package struct HostProbe: Sendable, Hashable {
     var summary: String {
         let family = request.family == .ipv4 ? "IPv4" : "IPv6"
         return isEgress
-            ? "\(family) egress by \(output)" : "published port \(request.destinationPort) on \(input) (\(family))"
+            ? "\(family) egress via \(output)" : "published port \(request.destinationPort) on \(input) (\(family))"
     }
 }
 

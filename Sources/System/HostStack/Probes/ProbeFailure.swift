@@ -63,7 +63,10 @@ struct ProbeFailure {
         return HostConflict(
             table: table.description,
             cause:
-                "\(program) blocks workload traffic, such as \(probe.summary), by \(place) chain \(chain) of table \(table)",
+                """
+                \(program) blocks workload traffic, such as \(probe.summary), \
+                with \(place) chain \(chain) of table \(table)
+                """,
             remedy: commands.joined(separator: "; "))
     }
 
