@@ -7,10 +7,11 @@ import Topology
 /// `selvage attach`.
 struct AttachCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "attach", abstract: "Give this host an interface and an address in a virtual network.",
+        commandName: "attach", abstract: "Attach this host to a bridge, with its own interface and IP address.",
         discussion: """
-            The host reaches the bridge's machines, and containers can publish ports. Machines reach the host's services at that \
-            address, unless security groups forbid it. The interface comes back after a boot.
+            The host can then reach the workloads on the bridge, and containers can publish ports. Workloads can reach \
+            the host's services at that address, unless security groups block them. The attachment persists across \
+            reboots.
 
                 selvage attach acme/web --security admin
                 selvage attach acme/web --route 10.0.2.0/24
@@ -19,12 +20,13 @@ struct AttachCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The bridge, as tenant/bridge or a unique name.", completion: .bridges) var bridge: String
-    @Option(help: "An address for the host. Default: a free one of each family.") var address: [String] = []
+    @Option(help: "IP address for the host; may be repeated. Default: a free address of each IP family.") var address: [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
     @Option(
-        help:
-            "A network that the host reaches through the bridge's router; may be repeated. \"none\" removes all. Default: unchanged."
+        help: """
+            A network to route via the bridge's router; may be repeated. "none" removes all routes. Default: unchanged.
+            """
     )
     var route: [String] = []
     @OptionGroup var client: ClientOptions
@@ -49,9 +51,9 @@ struct AttachCommand: ReportingCommand {
 /// `selvage detach`.
 struct DetachCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "detach", abstract: "Take this host out of a virtual network.",
+        commandName: "detach", abstract: "Detach this host from a bridge.",
         discussion: """
-            Ports that containers of the bridge publish on this host stop working.
+            Any ports that the bridge's containers publish on this host stop working.
 
                 selvage detach acme/web
 
@@ -72,13 +74,13 @@ struct DetachCommand: ReportingCommand {
             throw Complaint("the host isn't attached to \(bridge)", ExitStatus.notFound)
         }
         try await client.call("DELETE", "/v1/interfaces/\(interface)")
-        try output.show(settings) { print("the host has left \(bridge)") }
+        try output.show(settings) { print("detached the host from \(bridge)") }
     }
 }
 
 extension HostLeg {
     fileprivate init(named bridge: String) throws {
-        guard let path = DevicePath(bridge) else { throw Complaint("\(bridge): write tenant/bridge", ExitStatus.usage) }
+        guard let path = DevicePath(bridge) else { throw Complaint("\(bridge): expected tenant/bridge", ExitStatus.usage) }
         self.init(path)
     }
 }

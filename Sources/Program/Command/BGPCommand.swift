@@ -7,7 +7,7 @@ import Lab
 /// `selvage bgp`.
 struct BGPCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "bgp", abstract: "Show the BGP sessions of uplinks, with received and announced routes.",
+        commandName: "bgp", abstract: "Show the BGP sessions of uplinks, with received and advertised routes.",
         discussion: """
                 selvage bgp status
             """,
@@ -16,9 +16,10 @@ struct BGPCommand: AsyncParsableCommand {
     /// `selvage bgp status`.
     struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Show uplinks and their BGP sessions, and why one isn't established.",
+            commandName: "status", abstract: "Show the state and last error of each uplink's BGP sessions.",
             discussion: """
-                RECEIVED counts the routes from a peer, ACCEPTED those that pass the filters, TOLD the routes announced to it.
+                RECEIVED is the number of routes received from a peer, ACCEPTED the number that passed the import \
+                filters, and ADVERTISED the number sent to the peer.
 
                     selvage bgp status --host h1 -o wide
                 """)
@@ -34,8 +35,8 @@ struct BGPCommand: AsyncParsableCommand {
             for (host, uplink) in uplinks {
                 let daemon =
                     uplink.isRunning
-                    ? "\(uplink.routes) routes" + (uplink.failures > 0 ? ", daemon ended \(uplink.failures) times" : "")
-                    : "the daemon does not run"
+                    ? "\(uplink.routes) routes" + (uplink.failures > 0 ? ", daemon exited \(uplink.failures) times" : "")
+                    : "the daemon is not running"
                 print("\(uplink.port) on \(host): \(daemon)")
                 if uplink.port != UplinkAnswer.evpn {
                     print(
@@ -46,7 +47,7 @@ struct BGPCommand: AsyncParsableCommand {
                 if let problem = uplink.problem { print("  problem: \(problem)") }
                 if uplink.peers.isEmpty { continue }
                 output.table(
-                    ["PEER", "AS", "STATE", "SINCE", "RECEIVED", "ACCEPTED", "TOLD", "BFD", "LAST ERROR"],
+                    ["PEER", "AS", "STATE", "SINCE", "RECEIVED", "ACCEPTED", "ADVERTISED", "BFD", "LAST ERROR"],
                     uplink.peers.map { peer in
                         [
                             peer.address, "\(peer.system)", peer.state, age(peer.sinceMilliseconds), "\(peer.received)",

@@ -17,7 +17,7 @@ private enum Binding {
         while true {
             var port: Value = try await client.value("GET", path)
             if let peer = port["peer"]?.text {
-                throw ValidationError("\(name) is linked to \(peer): only ports of machines are bound to an interface")
+                throw ValidationError("\(name) is linked to \(peer): a linked port can't be bound to an interface")
             }
             let revision = port["revision"]?.text ?? "0"
             port.members.removeAll { ["created", "revision", "macSource"].contains($0.key) }
@@ -39,17 +39,18 @@ private enum Binding {
     static func noteProblem(of port: String, on host: String, _ client: ClientOptions) async {
         let status = try? await client.ask { try await $0.ask(Reports.status, host: host) }
         guard let problem = status?.ports.first(where: { $0.port == port })?.problem else { return }
-        note("\(host): \(problem): nothing reaches \(port) there yet")
+        note("\(host): \(problem): \(port) can't receive traffic there yet")
     }
 }
 
 /// `selvage bind`.
 struct BindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "bind", abstract: "Bind a port to an interface of a host.",
+        commandName: "bind", abstract: "Bind a port to a network interface on a host.",
         discussion: """
-            For hooks of hypervisors: when a machine starts, with its tap device. The interface may come later than the \
-            binding. A port that is bound elsewhere moves; see selvage migrate.
+            Call this from a hypervisor hook when a VM starts, and pass the VM's tap device. The interface doesn't \
+            have to exist yet. If the port is already bound elsewhere, the binding moves. For live migration, see \
+            selvage migrate.
 
                 selvage bind acme/web/vm1 h1 tap0
 
@@ -57,10 +58,12 @@ struct BindCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
-    @Argument(help: "The host.", completion: .hosts) var host: String
-    @Argument(help: "The interface there.") var interface: String
-    @Flag(help: "If the port is bound on another host, move it only when the machine sends its first frame here.")
+    @Argument(help: "The port, as tenant/device/port or a unique suffix.", completion: .ports) var port: String
+    @Argument(help: "The host to bind the port on.", completion: .hosts) var host: String
+    @Argument(help: "The name of the interface on that host.") var interface: String
+    @Flag(help: """
+            If the port is bound on another host, move it only when the workload sends its first frame on the new host.
+            """)
     var onFirstFrame = false
     @OptionGroup var client: ClientOptions
 
@@ -76,7 +79,10 @@ struct BindCommand: ReportingCommand {
         }
         try output.show(answer) {
             print(
-                "\(port) \(waits ? "waits for its machine at" : "is bound to") \(interface) of \(host), revision \(answer.revision)"
+                """
+                \(port) \(waits ? "is waiting for its workload on" : "is bound to") \(interface) of \(host), revision \
+                \(answer.revision)
+                """
             )
         }
         try waiting.report(answer.wait)
@@ -89,7 +95,7 @@ struct UnbindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "unbind", abstract: "Unbind a port from its interface.",
         discussion: """
-            For hooks of hypervisors: when a machine has stopped.
+            Call this from a hypervisor hook after a VM has stopped.
 
                 selvage unbind acme/web/vm1 --from h1
 
@@ -97,8 +103,8 @@ struct UnbindCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
-    @Option(help: "Only if it is bound to this host: a machine that has moved stays where it is.", completion: .hosts)
+    @Argument(help: "The port, as tenant/device/port or a unique suffix.", completion: .ports) var port: String
+    @Option(help: "Unbind the port only from this host, so that a VM that has migrated stays connected.", completion: .hosts)
     var from: String?
     @OptionGroup var client: ClientOptions
 
@@ -119,7 +125,7 @@ struct UnbindCommand: ReportingCommand {
             print(
                 isElsewhere
                     ? "\(port) is not bound to \(from ?? "")"
-                    : "\(port) is bound to nothing, revision \(answer.revision)")
+                    : "\(port) is unbound, revision \(answer.revision)")
         }
         if let owner { note("\(owner) won't release this port now: selvage delete port \(port) frees its addresses") }
         try waiting.report(answer.wait)
@@ -129,23 +135,24 @@ struct UnbindCommand: ReportingCommand {
 /// `selvage migrate`.
 struct MigrateCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "migrate", abstract: "Move a port to another host, its connections with it.",
+        commandName: "migrate", abstract: "Move a port to another host without breaking its connections.",
         discussion: """
-            The other host knows the connections before the port moves; then every host that has flows to the port sends \
-            them there. No gratuitous ARP is needed. Returns when all running nodes have applied the change.
+            Connection state is replicated to the destination host before the port moves. All hosts then redirect \
+            their flows, so no gratuitous ARP is needed. The command returns when all running nodes have applied the \
+            change.
 
-            Call it when the machine has stopped at the old host and is about to go on at the new one. The interface there \
-            may come later.
+            Run it after the VM has paused on the source host and before it resumes on the destination host. The \
+            destination interface doesn't have to exist yet.
 
                 selvage migrate acme/web/vm1 h2 --interface tap3
 
             \(ExitStatus.help)
             """)
     @OptionGroup var output: OutputOptions
-    @Option(help: "Seconds to wait at most.") var waitSeconds = 10
-    @Argument(help: "The port, as tenant/device/port or a unique end of that.", completion: .ports) var port: String
-    @Argument(help: "The host that it moves to.", completion: .hosts) var host: String
-    @Option(help: "The interface on the new host, if its name differs.") var interface: String?
+    @Option(help: "Maximum time to wait for nodes to apply the change, in seconds.") var waitSeconds = 10
+    @Argument(help: "The port, as tenant/device/port or a unique suffix.", completion: .ports) var port: String
+    @Argument(help: "The destination host.", completion: .hosts) var host: String
+    @Option(help: "The interface on the destination host. Default: the current interface name.") var interface: String?
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
@@ -156,7 +163,7 @@ struct MigrateCommand: ReportingCommand {
         let answer = try await Binding.change(port, client, query) { resource in
             guard let from = resource["host"]?.text, let name = resource["interface"]?.text else {
                 throw ValidationError(
-                    "\(port) is bound to no host: selvage bind \(port) \(host) INTERFACE binds it")
+                    "\(port) is not bound to a host: bind it with selvage bind \(port) \(host) INTERFACE")
             }
             old = from
             if from != host { resource = resource.merging(["keep": .null, "next": .null, "published": .null]) }
@@ -165,7 +172,7 @@ struct MigrateCommand: ReportingCommand {
         try output.show(answer) {
             print(
                 old == host
-                    ? "\(port) is at \(host) already"
+                    ? "\(port) is already on \(host)"
                     : "\(port) moved from \(old) to \(host), revision \(answer.revision)")
         }
         var options = WaitOptions()

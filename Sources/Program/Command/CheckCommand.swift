@@ -9,26 +9,28 @@ import Topology
 /// `selvage check`.
 struct CheckCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "check", abstract: "Check manifests and underlay files without a cluster.",
+        commandName: "check", abstract: "Validate manifests and underlay files without a cluster.",
         discussion: """
-            Each argument is checked alone, and passes also if it is valid together with the others. A directory is one manifest, \
-            and so are all files of -f, as for selvage apply. Hosts and other tenants' objects are assumed to exist; selvage diff \
-            checks these too. Exit status 1 for mistakes.
+            Each argument is validated separately. If that fails, the arguments still pass if they form a valid \
+            manifest together. A directory counts as one manifest, as do all files given with -f.
+
+            Hosts and other tenants' objects are assumed to exist; use selvage diff to validate against a cluster. \
+            Exits with status 1 if there are errors.
 
                 selvage check network.yaml
                 selvage check -f bridges.yaml -f groups.yaml
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "Manifests, or directories of them; \"-\" is standard input.", completion: .file()) var files:
+    @Argument(help: "Manifest files or directories, or - for standard input.", completion: .file()) var files:
         [String] = []
     @Option(
         name: [.customShort("f"), .customLong("file")],
-        help: .init("A part of one manifest; may be repeated.", valueName: "file"), completion: .file())
+        help: .init("A file to validate as part of one combined manifest; may be repeated.", valueName: "file"), completion: .file())
     var parts: [String] = []
-    @Flag(help: "Print a JSON schema of manifests instead, for editors.") var schema = false
+    @Flag(help: "Print the JSON Schema for manifests, for use in editors, and exit.") var schema = false
 
     func validate() throws {
-        if (files + parts).isEmpty != schema { throw ValidationError("name manifests, or pass --schema") }
+        if (files + parts).isEmpty != schema { throw ValidationError("specify either manifests or --schema") }
     }
 
     func perform() async throws {
@@ -47,7 +49,7 @@ struct CheckCommand: ReportingCommand {
     private func check(_ paths: [String]) throws(ManifestError) {
         let (all, name) = (try ManifestFile.files(at: paths), paths.joined(separator: " + "))
         try Self.check(try ManifestFile.text(joining: all), all.count == 1 ? all[0] : name)
-        if output.isTable { print("\(name): no mistakes") }
+        if output.isTable { print("\(name): no errors") }
     }
 
     private static func check(_ text: String, _ file: String) throws(ManifestError) {

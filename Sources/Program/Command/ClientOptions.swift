@@ -11,26 +11,28 @@ import TLS
 package struct ClientOptions: ParsableArguments {
     package static let standardSocket = "/run/selvage.sock"
 
-    @Option(help: "Socket of a node. Default: \(standardSocket), or the sockets of a running lab.")
+    @Option(help: "Path to the node's Unix socket. Default: \(standardSocket), or the sockets of a running lab.")
     var socket: String?
     @Option(name: .customLong("lab"), help: "Name of the lab, if several are running.")
     var labName: String?
-    @Option(help: "Query a named remote (selvage remote add).")
+    @Option(help: "The remote to connect to (see selvage remote add).")
     var remote: String?
     @Option(
-        help:
-            "Query a node over the network instead: ADDRESS, or ADDRESS:PORT if its API isn't at 7421. Separate several with commas. Default: see selvage use."
+        help: """
+            Connect to a node over the network, as ADDRESS or ADDRESS:PORT (port 7421 if omitted). Separate multiple \
+            nodes with commas. Default: see selvage use.
+            """
     )
     var server: String?
-    @Option(help: "With --server: file with the cluster's authorities (authorities.pem).")
+    @Option(help: "With --server: the cluster's CA certificate file (authorities.pem).")
     var ca: String?
-    @Option(help: "With --server: file with a client certificate; --key has its key.")
+    @Option(help: "With --server: the client certificate file.")
     var cert: String?
-    @Option(help: "With --server: file with the key of --cert.")
+    @Option(help: "With --server: the private key file for --cert.")
     var key: String?
-    @Option(help: "With --server: an access key (selvage cluster keys create), or a file with it.")
+    @Option(help: "With --server: an access key, or a file that contains one (see selvage cluster keys create).")
     var accessKey: String?
-    @Option(help: "Seconds to wait for an answer.")
+    @Option(help: "Request timeout, in seconds.")
     var timeout: Int64 = 30
 
     package init() {}

@@ -13,7 +13,7 @@ extension ClusterCommand {
     struct SnapshotCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "snapshot",
-            abstract: "Save the cluster's state to a file, inspect it, or restore it.",
+            abstract: "Save, inspect or restore a snapshot of the cluster state.",
             discussion: "    selvage cluster snapshot save backup.snap",
             subcommands: [Save.self, Inspect.self, Restore.self])
 
@@ -25,8 +25,8 @@ extension ClusterCommand {
                         selvage cluster snapshot save - | gzip > backup.snap.gz
                     """)
             @OptionGroup var output: OutputOptions
-            @Argument(help: "The file; - is standard output.") var file: String
-            @Flag(help: "Save the node's own state, even without a quorum. It may be outdated.") var stale = false
+            @Argument(help: "The file to write, or - for standard output.") var file: String
+            @Flag(help: "Save the node's local state, which works without a quorum but may be out of date.") var stale = false
             @OptionGroup var client: ClientOptions
 
             func perform() async throws {
@@ -55,10 +55,10 @@ extension ClusterCommand {
 
         struct Inspect: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "inspect", abstract: "Show what a snapshot contains, and check that it is complete.",
+                commandName: "inspect", abstract: "Verify a snapshot's integrity and summarize its contents.",
                 discussion: "    selvage cluster snapshot inspect backup.snap")
             @OptionGroup var output: OutputOptions
-            @Argument(help: "The file; - is standard input.") var file: String
+            @Argument(help: "The snapshot file, or - for standard input.") var file: String
 
             func perform() async throws {
                 let (state, summary) = try SnapshotFile.decode(try FileArgument.read(file))
@@ -79,17 +79,17 @@ extension ClusterCommand {
 
         struct Restore: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "restore", abstract: "Create a new cluster with one node from a snapshot.",
+                commandName: "restore", abstract: "Create a new single-node cluster from a snapshot.",
                 discussion: """
-                    The new cluster has a new id and a new certificate authority, so nodes of the old one are refused. It keeps \
-                    the virtual network and the API keys. Let the other nodes join again.
+                    The new cluster keeps the topology and the access keys. It gets a new ID and a new CA, so it \
+                    rejects nodes of the old cluster. Join the other hosts again afterward.
 
                         selvage cluster snapshot restore backup.snap --name n1
                     """)
             @OptionGroup var output: OutputOptions
-            @Argument(help: "The file; - is standard input.") var file: String
+            @Argument(help: "The snapshot file, or - for standard input.") var file: String
             @OptionGroup var node: NewNodeOptions
-            @Option(help: "Name of the cluster. Default: its old name.") var cluster: String?
+            @Option(help: "Name of the cluster. Default: the name in the snapshot.") var cluster: String?
 
             func perform() async throws {
                 let new = try node.resolve()
@@ -110,20 +110,22 @@ extension ClusterCommand {
     struct Recover: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "recover",
-            abstract: "Create a new cluster from one surviving node, when a majority of the voters is lost for good.",
+            abstract: "Rebuild the cluster from one surviving node after a permanent loss of quorum.",
             discussion: """
-                Stop the node of the survivor, then run this there. The survivor becomes the only node of a new cluster, with \
-                a new id and a new certificate authority, and keeps its state. Changes that the other nodes acknowledged but \
-                that hadn't reached it are lost. All other nodes must be wiped and join again. Choose the survivor with the \
-                longest log: selvage cluster status shows it on each.
+                Choose the surviving node with the longest Raft log, as shown by selvage cluster status on each host. \
+                Stop that node, then run this command on its host. The node keeps its state and becomes the only \
+                member of a new cluster, with a new ID and a new CA.
+
+                Changes that hadn't been replicated to this node are lost. All other nodes must be wiped and joined \
+                again.
 
                     selvage cluster recover --cluster ID
                 """)
         @OptionGroup var output: OutputOptions
-        @Option(help: "Directory of the node.") var data = NodeDirectory.standard
-        @Option(help: "The cluster's id, as shown by selvage cluster status. Confirms the recovery.") var cluster:
+        @Option(help: "The node's data directory.") var data = NodeDirectory.standard
+        @Option(help: "The cluster ID, as shown by selvage cluster status. Required as confirmation.") var cluster:
             String?
-        @Flag(help: "Proceed even if a majority answers.") var force = false
+        @Flag(help: "Proceed even if a majority of the voters is still reachable.") var force = false
 
         func perform() async throws {
             let directory = NodeDirectory(data)
@@ -139,12 +141,12 @@ extension ClusterCommand {
             }
             let survey = try await Founding.survey(directory)
             if !force, survey.isMajorityAlive {
-                let leader = survey.leader.map { "; \($0) leads" } ?? ""
+                let leader = survey.leader.map { "; \($0) is the leader" } ?? ""
                 note(
                     lines:
                         """
-                        refused: a majority is alive: \(survey.answering.joined(separator: ", ")) answer\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node votes" : "")\(leader)
-                            the cluster does not need to be recovered: start this node again, or remove it and let it join again
+                        refused: a majority is alive: \(survey.answering.joined(separator: ", ")) respond\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node is a voter" : "")\(leader)
+                            the cluster does not need to be recovered: restart this node, or remove it and join it again
                         """)
                 throw ExitCode(ExitStatus.failed)
             }

@@ -13,30 +13,32 @@ extension ClusterCommand {
     struct Certs: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "certs",
-            abstract: "Show authorities and certificates, issue or revoke one of a client, or replace the authority.",
+            abstract: "List certificates, issue or revoke client certificates, or rotate the CA.",
             discussion: """
-                Nodes renew their certificates when a third of the lifetime is left. --rotate replaces the authority without \
-                interrupting connections. For 7 days both are valid, so that clients can get the new authorities.pem and new \
-                certificates. Then nodes change to the new one. A node that is down must come back or be removed first.
+                Nodes renew their certificates automatically when a third of the lifetime remains.
+
+                --rotate replaces the CA without interrupting connections. Both CAs are valid during a grace period, 7 \
+                days by default, so that you can give clients the new authorities.pem and new certificates. Nodes then \
+                switch to the new CA. Any node that is down must be brought back or removed first.
 
                     selvage cluster certs --issue alice --role operator
                     selvage cluster certs --revoke alice
                 """)
         @OptionGroup var output: OutputOptions
-        @Flag(help: "Replace the certificate authority.") var rotate = false
+        @Flag(help: "Replace the cluster's CA with a new one.") var rotate = false
         @Option(
             help:
-                "With --rotate: days during which the old authority stays valid. Use 0 if its key may be known to others."
+                "With --rotate: the number of days that the old CA stays valid. Use 0 if its key may be compromised."
         ) var graceDays = 7
-        @Option(help: "Issue a certificate for a client with this name: NAME.crt, NAME.key and authorities.pem.")
+        @Option(help: "Issue a client certificate with this name. Writes NAME.crt, NAME.key and authorities.pem.")
         var issue: String?
         @Option(
             help: ArgumentHelp(
-                "Revoke a client's certificate, given by its file, its serial or its name.", valueName: "certificate"))
+                "Revoke a client certificate, specified by file, serial number or name.", valueName: "certificate"))
         var revoke: String?
-        @Option(help: "The client's role: viewer, tenant:NAME or operator.") var role = "viewer"
-        @Option(help: "Days until the client's certificate expires.") var days = 365
-        @Option(help: "Directory for the files; - prints key, certificate and CA as one PEM bundle.") var out = "."
+        @Option(help: "With --issue: the client's role (viewer, tenant:NAME or operator).") var role = "viewer"
+        @Option(help: "With --issue: the number of days until the certificate expires.") var days = 365
+        @Option(help: "With --issue: the output directory, or - to print the key, certificate and CA as a PEM bundle.") var out = "."
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -60,15 +62,15 @@ extension ClusterCommand {
                 cluster.nodes.map { ($0.name, $0.certificateExpires) }, uniquingKeysWith: { a, _ in a })
             try output.show(Shown(authorities: known.authorities, nodes: nodes, clients: clients)) {
                 output.table(
-                    ["AUTHORITY", "STATE", "ENDS"],
+                    ["CA", "STATE", "EXPIRES"],
                     known.authorities.map { [String($0.fingerprint.prefix(32)), $0.state, $0.expires] })
                 print("")
                 output.table(
-                    ["NODE", "CERTIFICATE ENDS"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
+                    ["NODE", "CERTIFICATE EXPIRES"], nodes.sorted { $0.key < $1.key }.map { [$0.key, $0.value] })
                 guard let clients, !clients.isEmpty else { return }
                 print("")
                 output.table(
-                    ["CLIENT", "ROLE", "SERIAL", "ENDS", "ISSUED BY", "REVOKED"],
+                    ["CLIENT", "ROLE", "SERIAL", "EXPIRES", "ISSUED BY", "REVOKED"],
                     clients.map {
                         [$0.name ?? "-", $0.role ?? "-", $0.serial, $0.expires, $0.issuedBy ?? "-", $0.revoked ?? ""]
                     })
@@ -94,11 +96,11 @@ extension ClusterCommand {
                     "this node can't revoke certificates\n    upgrade all nodes, then selvage cluster upgrade")
             }
             if answer.name == nil {
-                note("warning: the cluster has no record of this serial, so a mistake in it goes unnoticed")
+                note("warning: the cluster has no record of this serial, so check it for typos")
             }
             try output.show(answer) {
                 print(
-                    "certificate \(answer.name.map { $0 + " " } ?? "")with serial \(answer.serial) is refused from now on"
+                    "certificate \(answer.name.map { $0 + " " } ?? "")with serial \(answer.serial) is revoked"
                 )
             }
         }
@@ -135,7 +137,10 @@ extension ClusterCommand {
             let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
             if graceDays > 0, try await client.get("/v1/cluster")["format"] == nil {
                 throw Complaint(
-                    "this node runs version 0.2, which ends the old authority at once\n    upgrade it first, or pass --grace-days 0"
+                    """
+                    this node runs version 0.2, which invalidates the old CA immediately
+                        upgrade it first, or pass --grace-days 0
+                    """
                 )
             }
             try await client.call("POST", "/v1/cluster/authorities/rotate", query: [("days", "\(graceDays)")])
@@ -144,16 +149,19 @@ extension ClusterCommand {
                 let end = known.authorities.map(\.expires).min() ?? "?"
                 print(
                     graceDays == 0
-                        ? "A new authority takes over now."
-                        : "A new authority takes over at \(end). The old one is valid until then; --grace-days 0 ends it now."
+                        ? "A new CA takes over now."
+                        : """
+                            A new CA takes over at \(end). The old CA is valid until then; --grace-days 0 retires it \
+                            now.
+                            """
                 )
                 print(
-                    "Give all clients the new authorities.pem of a node"
+                    "Give all clients the new authorities.pem from any node"
                         + (keys.isEmpty
-                            ? "." : ", also those that use keys: \(keys.map(\.name).joined(separator: ", "))."))
+                            ? "." : ", including those that use access keys: \(keys.map(\.name).joined(separator: ", "))."))
                 print(
-                    "Issue all client certificates again."
-                        + (graceDays == 0 ? "" : " selvage status names the clients that still use an old one."))
+                    "Reissue all client certificates."
+                        + (graceDays == 0 ? "" : " selvage status lists the clients that still use an old one."))
             }
         }
 
@@ -176,13 +184,13 @@ extension ClusterCommand {
 
     struct Keys: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "keys", abstract: "List, create or delete keys with which programs use the HTTP API.",
+            commandName: "keys", abstract: "Manage access keys for the HTTP API.",
             discussion: "    selvage cluster keys create ci --role tenant:shop",
             subcommands: [List.self, Create.self, Delete.self], defaultSubcommand: List.self)
 
         struct List: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "list", abstract: "List the keys, without their secrets.",
+                commandName: "list", abstract: "List access keys. Secrets aren't shown.",
                 discussion: "    selvage cluster keys list")
             @OptionGroup var output: OutputOptions
             @OptionGroup var client: ClientOptions
@@ -205,17 +213,17 @@ extension ClusterCommand {
 
         struct Create: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "create", abstract: "Create a key, or replace the secret of one. It is shown only once.",
+                commandName: "create", abstract: "Create an access key or replace its secret. The secret is shown only once.",
                 discussion: """
                         selvage cluster keys create ci --role tenant:shop > ci.key
                         selvage cluster keys create laptop --role operator --token
                     """)
             @OptionGroup var output: OutputOptions
-            @Argument(help: "Its name.") var name: String
-            @Option(help: "viewer, tenant:NAME or operator. Without this option an existing key keeps its role.")
+            @Argument(help: "Name of the access key.") var name: String
+            @Option(help: "The key's role: viewer, tenant:NAME or operator. If omitted, an existing key keeps its role.")
             var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
-            @Flag(help: "Replace the secret of an existing key without a question or a warning.") var renew = false
+            @Flag(help: "Replace the secret of an existing key without a prompt or warning.") var renew = false
             @Flag(
                 help:
                     "Print a token for selvage remote add. It contains the key, the CA's fingerprint and the voters' addresses."
@@ -229,17 +237,20 @@ extension ClusterCommand {
                 // The default role would let a tenant's key read all tenants.
                 let namesRole = CommandLine.arguments.contains { $0.hasPrefix("--role") }
                 let role = namesRole ? role : keys.first { $0.name == name }?.role ?? role
-                try confirm("Key \(name) exists. Replace it? Programs with the old secret are refused.", old == nil)
+                try confirm("Key \(name) exists. Replace it? The old secret will stop working.", old == nil)
                 // Prepared first, so that a failure here replaces no key.
                 var remote = token ? try await tokenWithoutKey() : nil
                 let request = KeyRequest(name: name, role: role, days: days)
                 var key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
                 if days == nil, keys.contains(where: { $0.name == name && $0.expires != nil }) {
-                    note("warning: unlike the old key, this one never expires; --days limits it")
+                    note("warning: unlike the old key, this one never expires; use --days to set an expiration")
                 }
                 if let old {
                     note(
-                        "warning: replaced key \(name) (\(old.role)): its old secret is refused from now on; --renew confirms that"
+                        """
+                        warning: replaced key \(name) (\(old.role)): its old secret no longer works; --renew \
+                        suppresses this warning
+                        """
                     )
                 }
                 remote?.accessKey = key.key ?? ""
@@ -264,15 +275,15 @@ extension ClusterCommand {
 
         struct Delete: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "delete", abstract: "Delete a key.",
+                commandName: "delete", abstract: "Delete an access key.",
                 discussion: "    selvage cluster keys delete ci")
             @OptionGroup var output: OutputOptions
-            @Argument(help: "Its name.") var name: String
+            @Argument(help: "Name of the access key.") var name: String
             @OptionGroup var client: ClientOptions
 
             func perform() async throws {
                 try await client.call("DELETE", "/v1/cluster/keys/\(percentEncoded(name))")
-                try output.show(["deleted": name]) { note("key \(name) is refused from now on") }
+                try output.show(["deleted": name]) { note("key \(name) was deleted") }
             }
         }
     }

@@ -39,9 +39,10 @@ extension ClusterCommand {
 
     struct Init: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "init", abstract: "Create a cluster with its certificate authority and its first node.",
+            commandName: "init", abstract: "Bootstrap a new cluster, with this host as its first node.",
             discussion: """
-                Run it once, on one host; then start the node: selvage node.
+                Creates the cluster's CA and the node's data directory. Run this once, on one host, then start the \
+                selvage service or run selvage node.
 
                     selvage cluster init
                     selvage cluster init --if-needed --name n1 --address 192.0.2.1 --encrypt
@@ -49,10 +50,12 @@ extension ClusterCommand {
         @OptionGroup var output: OutputOptions
         @OptionGroup var node: NewNodeOptions
         @Option(help: "Name of the cluster.") var cluster = "selvage"
-        @Flag(help: "Encrypt the tunnels between hosts. Tunnels over IPv6 need this.") var encrypt = false
+        @Flag(help: "Encrypt the tunnels between hosts. Required for an IPv6 underlay.") var encrypt = false
         @Flag(
-            help:
-                "Succeed without a change if this node has already founded the cluster. See changed in the JSON output."
+            help: """
+                Do nothing if this node has already bootstrapped the cluster. The JSON output then has changed set to \
+                false.
+                """
         )
         var ifNeeded = false
         @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
@@ -69,7 +72,10 @@ extension ClusterCommand {
                 encrypts: encrypt)
             if !encrypt, new.tunnelAddress?.contains(":") == true {
                 note(
-                    "warning: only encrypted tunnels go over IPv6: apply a manifest with encrypt: true before others join"
+                    """
+                    warning: only encrypted tunnels work over IPv6: apply a manifest with encrypt: true before other \
+                    hosts join
+                    """
                 )
             }
             try output.show(SetupResult(cluster: cluster, id: id, node: node.name)) {
@@ -77,14 +83,14 @@ extension ClusterCommand {
                     lines: """
                         Cluster \(cluster) (\(id)) has its first node, \(node.name).
                         Start it:             \(ClusterCommand.start(node.data))
-                        Let others join:      selvage cluster token
+                        Add more hosts:       selvage cluster token
                         """)
             }
         }
 
         private func reportUnchanged(_ existing: NodeDirectory.Identity) throws {
             if existing.clusterName.isEmpty {
-                throw node.mismatch("joined cluster \(existing.cluster), and didn't found it")
+                throw node.mismatch("joined cluster \(existing.cluster) instead of bootstrapping it")
             }
             if existing.clusterName != cluster {
                 throw node.mismatch("has --cluster \(existing.clusterName), not \(cluster)")
@@ -94,26 +100,26 @@ extension ClusterCommand {
                     "--encrypt: cluster \(cluster) exists without encryption\n    apply a manifest with encrypt: true")
             }
             try output.show(SetupResult(cluster: cluster, id: existing.cluster, node: node.name, changed: false)) {
-                print("unchanged: \(node.name) has already founded cluster \(cluster)")
+                print("unchanged: \(node.name) has already bootstrapped cluster \(cluster)")
             }
         }
     }
 
     struct Token: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "token", abstract: "Create a join token, or list or delete tokens.",
+            commandName: "token", abstract: "Create, list or revoke join tokens.",
             discussion: """
                     selvage cluster token
                     selvage cluster token --uses 20 --ttl 1d --role learner
                     selvage cluster token --delete 5f3a9c01
                 """)
         @OptionGroup var output: OutputOptions
-        @Option(help: "How long the token is valid: 90s, 10m, 1h, 2d.") var ttl = "1h"
-        @Option(help: "Role of the new node: voter, learner, or auto (a voter while there are fewer than five).")
+        @Option(help: "How long the token is valid, such as 90s, 10m, 1h or 2d.") var ttl = "1h"
+        @Option(help: "Role of the new node: voter, learner, or auto (voter until the cluster has five voters).")
         var role = "auto"
         @Option(help: "How many nodes may join with the token.") var uses = 1
-        @Flag(help: "List the tokens.") var list = false
-        @Option(help: "Revoke a token, given by its ID or its whole text.") var delete: String?
+        @Flag(help: "List the existing join tokens.") var list = false
+        @Option(help: "Revoke a join token. Pass its ID or the full token.") var delete: String?
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -153,32 +159,35 @@ extension ClusterCommand {
 
     struct Join: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "join", abstract: "Make this host a node of a cluster, with a token.",
+            commandName: "join", abstract: "Join this host to an existing cluster.",
             discussion: """
-                Afterwards start the node: selvage node. A join that was cut off can be tried again with the same token.
+                Create a join token with selvage cluster token on an existing node. After joining, start the selvage \
+                service or run selvage node. If the join is interrupted, you can retry with the same token.
 
                     selvage cluster join TOKEN
                     selvage cluster join --if-needed --token-file /run/join-token --retry 10m
                 """
         )
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The output of selvage cluster token; - reads standard input.") var token: String?
-        @Option(help: "File with the token, which keeps it out of the process list; - is standard input.")
+        @Argument(help: "The join token from selvage cluster token, or - for standard input.") var token: String?
+        @Option(help: "Read the token from this file (- for standard input), to keep it out of the process list.")
         var tokenFile: String?
         @Flag(
-            help:
-                "Succeed without a change if this node is already in the token's cluster. See changed in the JSON output."
+            help: """
+                Do nothing if this node is already in the token's cluster. The JSON output then has changed set to \
+                false.
+                """
         )
         var ifNeeded = false
         @Option(
             help: ArgumentHelp(
-                "Keep trying for this long while the cluster is unreachable: 30s, 10m.", valueName: "duration"),
+                "How long to retry while the cluster is unreachable, such as 30s or 10m.", valueName: "duration"),
             transform: Self.duration)
         var retry: Duration?
         @OptionGroup var node: NewNodeOptions
         @Option(
             help:
-                "File with the routers through which this host is reached. The node keeps a copy. See docs/underlay.md."
+                "Configuration file for a routed underlay. The node keeps a copy. See docs/underlay.md."
         )
         var underlay: String?
 
@@ -282,7 +291,7 @@ extension ClusterCommand {
                     let peers = daemon.status().peers.map {
                         "\($0.address) \($0.state)" + ($0.problem.map { " (\($0))" } ?? "")
                     }
-                    throw Complaint("\(error)\nrouters next to this host: \(peers.joined(separator: ", "))")
+                    throw Complaint("\(error)\nunderlay BGP peers: \(peers.joined(separator: ", "))")
                 }
             }
         }

@@ -10,26 +10,27 @@ extension ClusterCommand {
     /// `selvage cluster renumber`.
     struct Renumber: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "renumber", abstract: "Give hosts other addresses.",
+            commandName: "renumber", abstract: "Change the underlay IP addresses of hosts.",
             discussion: """
-                On each host that gets another address: stop the node, change the host's address, run this with all \
-                hosts that change, and start the node. To correct a mistake, run it again. See docs/renumbering.md.
+                On each host whose address changes: stop the node, reconfigure the host's address, run this command \
+                with the new addresses of all affected hosts, and start the node. To correct a mistake, run the \
+                command again. See docs/renumbering.md.
 
                     selvage cluster renumber n1=198.51.100.1 n2=198.51.100.2
                 """)
         @OptionGroup var output: OutputOptions
-        @Argument(help: "New addresses for nodes and clients, as HOST=ADDRESS. Tunnels that had the same one follow.")
+        @Argument(help: "New peer and API addresses, as HOST=ADDRESS. Tunnels that used the old address are updated too.")
         var addresses: [String] = []
-        @Option(help: "A new address for tunnels, as HOST=ADDRESS or HOST/ZONE=ADDRESS; may be repeated.")
+        @Option(help: "A new tunnel address, as HOST=ADDRESS or HOST/ZONE=ADDRESS; may be repeated.")
         var tunnel: [String] = []
-        @Option(help: "Directory of the node.") var data = NodeDirectory.standard
-        @Flag(help: "Accept addresses that this host doesn't have: behind NAT, or configured later.")
+        @Option(help: "The node's data directory.") var data = NodeDirectory.standard
+        @Flag(help: "Allow addresses that aren't configured on this host, for example behind NAT.")
         var anyAddress = false
 
         func validate() throws { _ = try renumbering() }
 
         private func renumbering() throws -> Renumbering {
-            if addresses.isEmpty, tunnel.isEmpty { throw ValidationError("name new addresses, as n1=198.51.100.1") }
+            if addresses.isEmpty, tunnel.isEmpty { throw ValidationError("specify the new addresses, such as n1=198.51.100.1") }
             var result = Renumbering(addresses: [:])
             for text in addresses {
                 let (host, address) = try Self.split(text)
@@ -51,7 +52,7 @@ extension ClusterCommand {
         private static func split(_ text: String) throws -> (name: String, address: IPAddress) {
             let parts = text.split(separator: "=", maxSplits: 1)
             guard parts.count == 2, let address = IPAddress(String(parts[1])) else {
-                throw ValidationError("\(text): write a host and its address, as n1=198.51.100.1 or n1=2001:db8::1")
+                throw ValidationError("\(text): expected a host and its address, such as n1=198.51.100.1 or n1=2001:db8::1")
             }
             guard address.v4?.isBroadcast != true, !address.isMulticast, address.high | address.low != 0,
                 address.v6?.isLinkLocal != true
@@ -67,7 +68,7 @@ extension ClusterCommand {
             }
             if !done.outdated.isEmpty {
                 let names = done.outdated.joined(separator: ", ")
-                note("warning: nodes before 0.4.0 don't follow new addresses: upgrade \(names)")
+                note("warning: nodes before 0.4.0 don't support address changes: upgrade \(names)")
             }
             try output.show(done.hosts) {
                 output.table(
@@ -77,7 +78,7 @@ extension ClusterCommand {
                         return [name, host.peer, host.api, tunnels.joined(separator: ", ")]
                     })
                 let start = data == NodeDirectory.standard ? "systemctl start selvage" : "selvage node --data \(data)"
-                print("The cluster stores them when this node has started: \(start)")
+                print("Start this node to store the new addresses in the cluster: \(start)")
             }
         }
 
@@ -88,9 +89,9 @@ extension ClusterCommand {
             guard let address = missing.subtracting(routed).filter({ !"\($0)".hasPrefix("127.") }).min() else { return }
             throw Complaint(
                 """
-                this node would use \(address), which is on no interface of this host\
-                \(file.map { " and no loopback of \($0)" } ?? ""); nothing was changed
-                    name this host's new address, with --tunnel if its tunnels need another one; \
+                this node would use \(address), which is not on any interface of this host\
+                \(file.map { " and is not a loopback in \($0)" } ?? ""); nothing was changed
+                    specify this host's new address, with --tunnel if its tunnels need another one; \
                 or add --any-address if the host is behind NAT or gets the address later
                 """)
         }

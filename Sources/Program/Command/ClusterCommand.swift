@@ -8,7 +8,7 @@ import Topology
 /// `selvage cluster`: management of the cluster and its nodes.
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "cluster", abstract: "Create a cluster, let nodes join, and manage its members.",
+        commandName: "cluster", abstract: "Create a cluster and manage its nodes, credentials and snapshots.",
         discussion: """
             On the first host:
 
@@ -30,7 +30,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct List: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "list", abstract: "List the nodes.",
+            commandName: "list", abstract: "List the cluster's nodes with their roles and status.",
             discussion: "    selvage cluster list")
         @OptionGroup var output: OutputOptions
         @OptionGroup var client: ClientOptions
@@ -49,7 +49,7 @@ struct ClusterCommand: AsyncParsableCommand {
                         "VERSION",
                     ],
                     nodes.map { node in
-                        let wanted = node.role == node.wanted ? "" : " (to be \(node.wanted))"
+                        let wanted = node.role == node.wanted ? "" : " (becoming \(node.wanted))"
                         return [
                             node.name, node.id, node.role + wanted, node.isLeader ? "yes" : "", node.status,
                             node.isLeader
@@ -72,14 +72,14 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Show the cluster's status: leader, logs, certificates, alarms.",
+            commandName: "status", abstract: "Show the Raft leader, log replication, certificate expiration and alarms.",
             discussion: """
-                Exit status 1 when there is an alarm, 5 when there is no leader.
+                Exits with status 1 if there is an alarm, or 5 if there is no leader.
 
                     selvage cluster status --strict
                 """)
         @OptionGroup var output: OutputOptions
-        @Flag(help: "Also end with 1 if a node isn't up, or can't be relied on.") var strict = false
+        @Flag(help: "Also exit with status 1 if any node is down or degraded.") var strict = false
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -119,11 +119,11 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Promote: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "promote", abstract: "Make a node a voter, as soon as it has caught up.",
+            commandName: "promote", abstract: "Promote a learner to a voter once it has caught up.",
             discussion: "    selvage cluster promote n4")
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The node.") var node: String
-        @Flag(help: "Proceed even if the node doesn't answer.") var force = false
+        @Argument(help: "The node to promote.") var node: String
+        @Flag(help: "Proceed even if the node is unreachable.") var force = false
         @OptionGroup var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "voter", force, client, output) }
@@ -131,11 +131,11 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "demote", abstract: "Make a node a learner: it receives all changes, but doesn't vote.",
+            commandName: "demote", abstract: "Demote a voter to a learner, which receives all changes but doesn't vote.",
             discussion: "    selvage cluster demote n4")
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The node.") var node: String
-        @Flag(help: "Proceed even if some of the remaining voters don't answer.") var force = false
+        @Argument(help: "The node to demote.") var node: String
+        @Flag(help: "Proceed even if some of the remaining voters are unreachable.") var force = false
         @OptionGroup var client: ClientOptions
 
         func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client, output) }
@@ -143,17 +143,17 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Remove: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "remove", abstract: "Remove a node permanently. Its certificate is refused afterwards.",
+            commandName: "remove", abstract: "Permanently remove a node from the cluster and revoke its certificate.",
             discussion: """
-                The command lists the secrets that the node knew, such as the key of the certificate authority on a voter, and \
-                how to replace them. Until they are replaced, selvage cluster status has an alarm.
+                Lists the secrets that the node had access to, such as the CA key on a voter, and explains how to \
+                rotate them. selvage cluster status reports an alarm until they are rotated.
 
                     selvage cluster remove n3
                 """)
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The node.") var node: String
-        @Flag(help: "Proceed even if the remaining voters have no majority.") var force = false
-        @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
+        @Argument(help: "The node to remove.") var node: String
+        @Flag(help: "Proceed even if the remaining voters can't form a quorum.") var force = false
+        @Flag(name: .shortAndLong, help: "Don't prompt for confirmation.") var yes = false
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -165,7 +165,9 @@ struct ClusterCommand: AsyncParsableCommand {
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
             if !bound.isEmpty {
                 note(
-                    "ports stay bound to \(node), for a node that joins under that name: selvage get ports --host \(node)"
+                    """
+                    ports stay bound to \(node), in case a node joins under that name: selvage get ports --host \(node)
+                    """
                 )
             }
             struct Shown: Encodable {
@@ -175,8 +177,8 @@ struct ClusterCommand: AsyncParsableCommand {
             try output.show(Shown(removed: node, secrets: secrets)) {
                 print("\(node) was removed; stop its node, and wipe its directory before it joins again")
                 print("hosts of version 0.4 or later drop its tunnel packets from now on")
-                print("they send to it until: selvage delete host \(node)")
-                print("it knew:")
+                print("they keep sending to it until you run: selvage delete host \(node)")
+                print("secrets that the node had access to:")
                 for secret in secrets { print(lines: "  \(secret.secret)\n      \(secret.remedy)") }
             }
         }
@@ -208,23 +210,23 @@ struct ClusterCommand: AsyncParsableCommand {
             let answer: [String: String] = try await client.value(
                 "POST", "/v1/cluster/transfer", query: node.map { [("to", $0)] } ?? [])
             try output.show(answer) {
-                print("\(answer["leader"] ?? "?") leads")
+                print("\(answer["leader"] ?? "?") is the leader")
             }
         }
     }
 
     struct Upgrade: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "upgrade", abstract: "Finish an upgrade, when all nodes run the new version.",
+            commandName: "upgrade", abstract: "Finalize an upgrade after all nodes are running the new version.",
             discussion: """
-                Replace the program and restart the node on one host after the other. Until you run this command, each node can \
-                go back to the previous version. Afterwards none can.
+                First replace the binary and restart the node on each host, one host at a time. You can roll any node \
+                back to the previous version until you run this command, but not afterward.
 
                     selvage cluster upgrade
                 """)
         @OptionGroup var output: OutputOptions
-        @Flag(help: "Proceed even if some nodes don't answer.") var force = false
-        @Flag(name: .shortAndLong, help: "Do not ask.") var yes = false
+        @Flag(help: "Proceed even if some nodes are unreachable.") var force = false
+        @Flag(name: .shortAndLong, help: "Don't prompt for confirmation.") var yes = false
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {

@@ -9,7 +9,10 @@ enum ClusterPrinter {
             (
                 "leader",
                 cluster.leader
-                    ?? "none\(cluster.leaderlessSeconds.map { " for \(Int($0)) s: what \(cluster.node) knows may be stale" } ?? "")"
+                    ?? """
+                        \
+                        none\(cluster.leaderlessSeconds.map { " for \(Int($0)) s: the state on \(cluster.node) may be stale" } ?? "")
+                        """
             ), ("term", "\(cluster.term)"),
             ("voters", "\(cluster.failureTolerance) more may fail\(cluster.isChanging ? ", changing" : "")"),
             (
@@ -35,11 +38,11 @@ enum ClusterPrinter {
         for line in Columns.lines(rows + upgrade, least: 16) { print(line) }
         print("")
         output.table(
-            ["NODE", "ROLE", "STATUS", "REPLICATION", "CERTIFICATE ENDS"],
+            ["NODE", "ROLE", "STATUS", "REPLICATION", "CERTIFICATE EXPIRES"],
             cluster.nodes.map { node in
                 [
                     node.name, node.isLeader ? "leader" : node.role,
-                    node.shortfall == nil ? node.status : "\(node.status), doesn't count",
+                    node.shortfall == nil ? node.status : "\(node.status), degraded",
                     node.replication ?? node.problem ?? "-", node.certificateExpires,
                 ]
             })

@@ -9,15 +9,15 @@ import Topology
 /// `selvage describe`.
 struct DescribeCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "describe", abstract: "Show one object and its related objects.",
+        commandName: "describe", abstract: "Show the details of an object and its related objects.",
         discussion: """
                 selvage describe port vm1
                 selvage describe security-group acme/web
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.", completion: .objectKinds) var kind: String
-    @Argument(help: "The object.", completion: .objectNames) var name: String
-    @Flag(help: "Read the node's local state.") var stale = false
+    @Argument(help: "The object kind, such as bridge, router or port.", completion: .objectKinds) var kind: String
+    @Argument(help: "The name of the object.", completion: .objectNames) var name: String
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {

@@ -82,7 +82,7 @@ struct DoctorBundle {
                 return .failure(error)
             }
         }
-        guard let result else { throw Complaint("\(node.name) didn't answer in time") }
+        guard let result else { throw Complaint("\(node.name) didn't respond in time") }
         return try result.get()
     }
 
@@ -120,7 +120,7 @@ struct DoctorBundle {
                 return lines.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "\n")
             } catch { return "not available: \(briefly(error))" }
         }
-        return text ?? "not available: reading it takes too long"
+        return text ?? "not available: the read timed out"
     }
 
     private static func end(of file: String) throws -> [UInt8] {

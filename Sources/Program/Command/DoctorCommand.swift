@@ -16,49 +16,49 @@ struct DoctorCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "doctor", abstract: "Check host and network prerequisites, and suggest fixes.",
         discussion: """
-            It tries ports by TCP and UDP, tunnels with packets of full size, clocks, certificates, disks, the kernel's \
-            modules, and looks for other programs on Selvage's ports and interfaces.
+            Tests TCP and UDP connectivity, tunnels at full MTU, clocks, certificates, disks and kernel modules. Also \
+            detects other programs that use Selvage's ports or interfaces.
 
                 selvage doctor    # all nodes of a running cluster; otherwise this host
 
-            Before a join, pass the token to check the path to the cluster too. The token stays valid. \
-            To check two hosts, of which at least the waiting one has no running node:
+            Before joining a cluster, pass the join token to test connectivity to the cluster too. This doesn't use up \
+            the token. To test the path between two hosts, run --wait-for on a host that has no running node:
 
                 selvage doctor --wait-for 192.0.2.1    # on 192.0.2.2
                 selvage doctor 192.0.2.2               # on 192.0.2.1
 
-            Exit status 1 when there is a problem.
+            Exits with status 1 if a problem is found.
             """)
 
     @Argument(
         help: ArgumentHelp(
-            "A join token, or addresses where a node runs or a doctor waits.", valueName: "token-or-address"))
+            "A join token, or the addresses of hosts that are running a node or selvage doctor --wait-for.", valueName: "token-or-address"))
     var targets: [String] = []
     @Option(
-        help: ArgumentHelp("Wait for the doctor of the host with this address. May be repeated.", valueName: "address"))
+        help: ArgumentHelp("Wait for selvage doctor to connect from this address; may be repeated.", valueName: "address"))
     var waitFor: [String] = []
-    @Option(help: "How long --wait-for waits, in seconds.") var waitSeconds: Int64 = 300
-    @Option(help: ArgumentHelp("Also write what a bug report needs to this file, without secrets.", valueName: "file"))
+    @Option(help: "Timeout for --wait-for, in seconds.") var waitSeconds: Int64 = 300
+    @Option(help: ArgumentHelp("Also write a support bundle to this file, with secrets redacted.", valueName: "file"))
     var bundle: String?
-    @Option(help: "Directory of the node. Default: \(NodeDirectory.standard).") var data: String?
+    @Option(help: "The node's data directory. Default: \(NodeDirectory.standard).") var data: String?
     @OptionGroup(title: "Hosts without a node") var planned: PlannedNode
     @OptionGroup var output: OutputOptions
     @OptionGroup var client: ClientOptions
 
     /// The settings that a host will get, or that those at the named addresses have.
     struct PlannedNode: ParsableArguments {
-        @Option(help: "Port for other nodes. Default: 7420.") var peerPort: Int?
-        @Option(help: "Port for clients.") var apiPort = 7421
+        @Option(help: "Port for node-to-node traffic. Default: 7420.") var peerPort: Int?
+        @Option(help: "Port for the HTTP API.") var apiPort = 7421
         @Option(help: "Tunnel protocol: vxlan or gre.") var tunnel = TunnelZone.Encapsulation.ofNewClusters.rawValue
-        @Flag(help: "Try the port of encrypted tunnels in place of that protocol.") var encrypt = false
-        @Option(help: "MTU of the network between the hosts.") var mtu = 1500
+        @Flag(help: "Test the port for encrypted tunnels instead of the --tunnel protocol.") var encrypt = false
+        @Option(help: "MTU of the underlay network.") var mtu = 1500
 
         var peerPortOrDefault: Int { peerPort ?? 7420 }
         var isGRE: Bool { tunnel == TunnelZone.Encapsulation.gre.rawValue }
 
         mutating func validate() throws {
             for port in [peerPortOrDefault, apiPort] where !(1...65_535).contains(port) {
-                throw ValidationError("\(port) is no port: use 1 to 65535")
+                throw ValidationError("\(port) is not a valid port: use 1 to 65535")
             }
             if peerPortOrDefault == apiPort { throw ValidationError("--peer-port and --api-port must differ") }
             if TunnelZone.Encapsulation(rawValue: tunnel) == nil { throw ValidationError("--tunnel: use vxlan or gre") }
@@ -80,21 +80,21 @@ struct DoctorCommand: ReportingCommand {
     mutating func validate() throws {
         if token == nil, targets.contains(where: { $0.hasPrefix("selvage-join") }) {
             throw ValidationError(
-                "the token is incomplete, or not alone: give the whole output of selvage cluster token")
+                "the token is incomplete, or isn't the only argument: pass the full output of selvage cluster token")
         }
         for text in waitFor + (token == nil ? targets : []) {
             guard let address = IPAddress(text), !address.isUnspecified, !address.isMulticast else {
-                throw ValidationError("\(text) is no address of a host: write one such as 192.0.2.1 or 2001:db8::1")
+                throw ValidationError("\(text) is not a valid host address: use an address such as 192.0.2.1 or 2001:db8::1")
             }
         }
         if max(targets.count, waitFor.count, token?.addresses.count ?? 0) > DoctorLimits.addresses {
-            throw ValidationError("name \(DoctorLimits.addresses) addresses at most")
+            throw ValidationError("specify at most \(DoctorLimits.addresses) addresses")
         }
         if !waitFor.isEmpty, !targets.isEmpty {
-            throw ValidationError("--wait-for takes no token or further address: repeat it for each host")
+            throw ValidationError("--wait-for can't be combined with a token or address argument: repeat it for each host")
         }
         if !isOfThisHost, !(targets + waitFor).isEmpty {
-            throw ValidationError("addresses are tried from this host: leave out --server and --lab")
+            throw ValidationError("addresses are tested from this host: omit --server and --lab")
         }
         if !(1...86_400).contains(waitSeconds) { throw ValidationError("--wait-seconds: use 1 to 86400") }
     }
@@ -122,7 +122,7 @@ struct DoctorCommand: ReportingCommand {
         if let bundle {
             patient.hasJournal = lab == nil && isOfThisHost && client.socket == nil && data == nil
             try await DoctorBundle(patient, report).write(to: bundle)
-            note("wrote \(bundle): it has no secrets, but names and addresses. Read it before you send it")
+            note("wrote \(bundle): it has no secrets, but includes names and addresses. Review it before you share it")
         }
         if !report.isHealthy { throw ExitCode(ExitStatus.failed) }
     }
@@ -131,7 +131,7 @@ struct DoctorCommand: ReportingCommand {
     private func thisHost() async throws -> Patient {
         let directory = NodeDirectory(data ?? NodeDirectory.standard)
         if access(directory.path, X_OK) != 0, errno == EACCES {
-            throw Complaint("\(directory.path): this user may not read it\n    sudo selvage doctor")
+            throw Complaint("\(directory.path): permission denied\n    sudo selvage doctor")
         }
         let isInUse = await Blocking.run(seconds: DoctorLimits.diskSeconds) { directory.isInUse } ?? true
         var absence: Absence.Cause?
@@ -143,7 +143,7 @@ struct DoctorCommand: ReportingCommand {
                 let start =
                     data == nil
                     ? "systemctl restart selvage; journalctl -u selvage"
-                    : "end it if it hangs, and start it: \(ClusterCommand.start(directory.path))"
+                    : "kill the node if it is hung, then start it: \(ClusterCommand.start(directory.path))"
                         + (client.socket.map { " --socket \($0)" } ?? "")
                 absence = .stopped(reason: briefly(error), start: start)
             }
@@ -159,7 +159,10 @@ struct DoctorCommand: ReportingCommand {
     private func wait(_ patient: inout Patient) async throws {
         guard let facts = patient.examination.hosts.first, patient.nodes.isEmpty else {
             throw Complaint(
-                "--wait-for: the node of this host runs, and has the ports\n    wait on the other host, and name its address here"
+                """
+                --wait-for: this host's node is running and is using the ports
+                    run --wait-for on the other host, and pass its address here
+                """
             )
         }
         var own = facts

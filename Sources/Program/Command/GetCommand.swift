@@ -8,23 +8,24 @@ import Topology
 /// `selvage get`.
 struct GetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "get", abstract: "List objects of a kind, or show one.",
+        commandName: "get", abstract: "List objects of a given kind, or show a single object.",
         discussion: """
             Kinds: \(ObjectKind.all.map(\.plural).joined(separator: ", ")), \(tables.joined(separator: ", ")). \
-            The singular works too. Workloads are the ports of VMs and containers, with their state, leases and groups.
+            Singular forms work too. The workloads table lists the ports of VMs and containers with their state, DHCP \
+            leases and security groups.
 
                 selvage get workloads
                 selvage get ports --tenant acme
                 selvage get port acme/web/vm1 -o yaml
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.", completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
-    @Argument(help: "The object: tenant/device/port, tenant/device, or a unique end of that.", completion: .objectNames)
+    @Argument(help: "The object kind, such as bridge, router or port.", completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
+    @Argument(help: "The object: tenant/device/port, tenant/device, or a unique suffix.", completion: .objectNames)
     var name: String?
-    @Option(help: "Only this tenant's objects.", completion: .tenants) var tenant: String?
-    @Option(help: "Only ports of this device.", completion: .devices) var device: String?
-    @Option(help: "Only ports on this host.", completion: .hosts) var host: String?
-    @Flag(help: "Read the node's local state: works without a quorum.") var stale = false
+    @Option(help: "Show only this tenant's objects.", completion: .tenants) var tenant: String?
+    @Option(help: "Show only ports of this device.", completion: .devices) var device: String?
+    @Option(help: "Show only ports on this host.", completion: .hosts) var host: String?
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {

@@ -7,32 +7,33 @@ import Linux
 extension LabCommand {
     private static func hosts(_ list: String) throws -> [String] {
         let hosts = list.split(separator: ",").map(String.init)
-        guard !hosts.isEmpty else { throw ValidationError("name a host, or several with commas between them") }
+        guard !hosts.isEmpty else { throw ValidationError("specify a host, or a comma-separated list of hosts") }
         return hosts
     }
 
     struct CutCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "cut", abstract: "Lose packets between hosts: in one direction, to one port, or large ones.",
+            commandName: "cut", abstract: "Drop packets between hosts by direction, destination port or size.",
             discussion: """
-                Cuts add up. The same command with --end takes one back, selvage lab heal all of them.
+                Cuts are cumulative. To remove one cut, repeat its command with --end. To remove all cuts, run selvage \
+                lab heal.
 
                     selvage lab cut h1 h2                      # h2 receives nothing from h1
                     selvage lab cut h1,h2 h3 --port udp/7420   # a firewall on h3
                     selvage lab cut h1 h2,h3 --both --mtu 1400 # a bad switch port
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The sending hosts, with commas between them.") var from: String
-        @Argument(help: "The receiving hosts.") var to: String
-        @Flag(help: "Cut the other direction too.") var both = false
-        @Option(help: "Only packets to this port, as tcp/7420 or udp/4789, or only gre.") var port: String?
-        @Option(help: "Only IP packets of more bytes than this.") var mtu: UInt16?
-        @Flag(help: "End this cut.") var end = false
+        @Argument(help: "The sending hosts, separated by commas.") var from: String
+        @Argument(help: "The receiving hosts, separated by commas.") var to: String
+        @Flag(help: "Drop packets in both directions.") var both = false
+        @Option(help: "Drop only this traffic: a destination port, such as tcp/7420 or udp/4789, or gre.") var port: String?
+        @Option(help: "Drop only IP packets larger than this many bytes.") var mtu: UInt16?
+        @Flag(help: "Remove the cut instead of adding it.") var end = false
 
         mutating func run() throws {
             let traffic = port.flatMap(Cut.Traffic.init)
             if let port, traffic == nil {
-                throw ValidationError("--port \(port): write tcp/NUMBER, udp/NUMBER or gre")
+                throw ValidationError("--port \(port): expected tcp/NUMBER, udp/NUMBER or gre")
             }
             if let mtu, mtu < 68 { throw ValidationError("--mtu \(mtu): the smallest MTU of IPv4 is 68") }
             var cuts: Set<Cut> = []
@@ -44,31 +45,31 @@ extension LabCommand {
             }
             guard !cuts.isEmpty else { throw ValidationError("a cut needs two different hosts") }
             _ = try Lab.running(options.name).ask(end ? .endCuts(Array(cuts)) : .cut(Array(cuts)))
-            for cut in cuts.map(\.description).sorted() { print("\(cut) \(end ? "pass again" : "are lost")") }
+            for cut in cuts.map(\.description).sorted() { print("\(cut) \(end ? "pass again" : "are dropped")") }
         }
     }
 
     struct Clock: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "clock", abstract: "Set the clocks of hosts wrong, or right again.",
+            commandName: "clock", abstract: "Skew or restore the clocks of lab hosts.",
             discussion: """
-                A running node sees the change at once. Other programs than Selvage don't see it.
+                The change takes effect immediately on running nodes. It doesn't affect programs other than Selvage.
 
                     selvage lab clock h1 --behind 10m
                     selvage lab clock h1,h2,h3 --ahead 5y
                     selvage lab clock h1    # restore the clock
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The hosts, with commas between them.") var hosts: String
-        @Option(help: "A number with s, m, h, d or y.") var ahead: String?
-        @Option(help: "A number with s, m, h, d or y.") var behind: String?
+        @Argument(help: "The hosts, separated by commas.") var hosts: String
+        @Option(help: "Set the clock ahead by this duration: a whole number followed by s, m, h, d or y.") var ahead: String?
+        @Option(help: "Set the clock back by this duration: a whole number followed by s, m, h, d or y.") var behind: String?
 
         private static let units: [Character: Int64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400, "y": 365 * 86_400]
 
         private static func seconds(_ text: String) throws -> Int64 {
             guard let unit = text.last.flatMap({ units[$0] }), let count = UInt32(text.dropLast()),
                 Int64(count) * unit <= LabClock.largestOffset
-            else { throw ValidationError("\(text): write a whole number with s, m, h, d or y, up to 200y") }
+            else { throw ValidationError("\(text): expected a whole number followed by s, m, h, d or y, up to 200y") }
             return Int64(count) * unit
         }
 
@@ -76,28 +77,28 @@ extension LabCommand {
             if ahead != nil, behind != nil { throw ValidationError("give either --ahead or --behind") }
             let offset = try Self.seconds(ahead ?? "0s") - Self.seconds(behind ?? "0s")
             _ = try Lab.running(options.name).ask(.clock(hosts: try LabCommand.hosts(hosts), offset: offset))
-            print("\(hosts): the clock is \(ahead.map { "\($0) ahead" } ?? behind.map { "\($0) behind" } ?? "right")")
+            print("\(hosts): the clock is \(ahead.map { "\($0) ahead" } ?? behind.map { "\($0) behind" } ?? "correct")")
         }
     }
 
     struct Disk: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "disk", abstract: "Fill, hang, roll back or clone the disk of a host.",
+            commandName: "disk", abstract: "Inject a disk fault on a lab host.",
             discussion: """
                 The lab must have been started with --disks.
 
-                  full       no more space
-                  hang       writes never reach the disk: fsync doesn't return
-                  save       keep a copy, as a snapshot of a virtual machine does
-                  rollback   kill the node, and start it from that copy
+                  full       leave no free space on the disk
+                  hang       stall writes, so that fsync never returns
+                  save       save a copy of the disk, like a VM snapshot
+                  rollback   kill the node and restart it from the saved copy
                   clone      start a second node from a copy of the disk, at another address
-                  ok         end full, hang and clone
+                  ok         undo full, hang and clone
 
                     selvage lab disk h1 full
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The host.") var host: String
-        @Argument(help: "What happens to its disk.") var change: DiskChange
+        @Argument(help: "The lab host.") var host: String
+        @Argument(help: "The action to perform on the host's disk.") var change: DiskChange
 
         mutating func run() throws {
             _ = try Lab.running(options.name).ask(.disk(host: host, change))
@@ -106,8 +107,8 @@ extension LabCommand {
                 case .full: "is full"
                 case .hang: "hangs"
                 case .save: "is saved"
-                case .rollback: "is rolled back, and its node runs"
-                case .clone: "has a clone that runs"
+                case .rollback: "is rolled back, and its node is running"
+                case .clone: "has a running clone"
                 case .ok: "works"
                 }
             print("the disk of \(host) \(result)")

@@ -11,9 +11,9 @@ import Wire
 /// `selvage lab`: a complete cluster on this machine.
 struct LabCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "lab", abstract: "A whole cluster on this machine, without root and without kernel modules.",
+        commandName: "lab", abstract: "Run a test cluster on this computer, without root or kernel modules.",
         discussion: """
-            Hosts and machines become network namespaces inside one user namespace; each host runs a node of its own.
+            Hosts and workloads are network namespaces inside one user namespace. Each host runs its own node.
 
                 selvage lab up cluster-examples/two-tenants.yaml
                 selvage lab check
@@ -44,15 +44,15 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Up: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "up", abstract: "Start a lab, check what its manifest expects, and leave it running.",
+            commandName: "up", abstract: "Start a lab, test its manifest's expectations, and leave it running.",
             discussion: """
                     selvage lab up network.yaml --lab demo
                 """)
-        @Argument(help: "A manifest with a lab part. Default: a built-in example.") var file: String?
+        @Argument(help: "A manifest with a lab section. Default: a built-in example.") var file: String?
         @Option(name: .customLong("lab"), help: "Name of the lab. Default: the file's name.") var name: String?
-        @Flag(help: "Start only; do not check.") var noCheck = false
-        @Flag(help: "Stay, and end the lab on Ctrl-C.") var attach = false
-        @Flag(help: "Give each host a disk of its own, for selvage lab disk.") var disks = false
+        @Flag(help: "Don't test the expectations.") var noCheck = false
+        @Flag(help: "Stay in the foreground, and stop the lab on Ctrl-C.") var attach = false
+        @Flag(help: "Give each host its own disk. Required for selvage lab disk.") var disks = false
 
         mutating func run() throws {
             if attach { try Signals.startCatching() }
@@ -77,12 +77,12 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Down: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "down", abstract: "End a lab. Nothing is left behind.",
+            commandName: "down", abstract: "Stop a lab and remove everything that it created.",
             discussion: """
                     selvage lab down --lab demo
                 """)
         @OptionGroup var options: Options
-        @Flag(help: "End all labs.") var all = false
+        @Flag(help: "Stop all labs.") var all = false
 
         mutating func run() throws {
             let names = try LabDirectory.all()
@@ -102,13 +102,13 @@ struct LabCommand: AsyncParsableCommand {
             let lab = try Lab(name: name)
             let wasThere = lab.isRunning
             lab.down()
-            print(wasThere ? "lab \(name) has ended" : "no lab \(name) is running")
+            print(wasThere ? "lab \(name) has stopped" : "no lab \(name) is running")
         }
     }
 
     struct Status: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Show hosts and machines.",
+            commandName: "status", abstract: "Show the lab's hosts and workloads.",
             discussion: """
                     selvage lab status
                 """)
@@ -124,9 +124,9 @@ struct LabCommand: AsyncParsableCommand {
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",
-            abstract: "Check what the manifest expects: who must reach whom, and who must not.",
+            abstract: "Test connectivity in the lab against the manifest's expectations.",
             discussion: """
-                Exit status 0 when everything is as expected, 1 when something is not.
+                Exits with status 0 if all expectations are met, and 1 otherwise.
 
                     selvage lab check
                 """)
@@ -149,11 +149,11 @@ struct LabCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "apply", abstract: "Apply a manifest to the running lab.",
             discussion: """
-                The whole manifest is checked first; if anything is wrong, nothing changes.
+                The whole manifest is validated first. If it has any errors, nothing is changed.
 
                     selvage lab apply network.yaml
                 """)
-        @Argument(help: "The manifest.") var file: String
+        @Argument(help: "The manifest file.") var file: String
         @OptionGroup var options: Options
 
         mutating func run() throws {
@@ -167,7 +167,7 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Exec: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "exec", abstract: "Run a command in a machine or on a host.",
+            commandName: "exec", abstract: "Run a command in a lab workload or on a lab host.",
             discussion: """
                 The command runs in the current directory.
 
@@ -175,8 +175,8 @@ struct LabCommand: AsyncParsableCommand {
                     selvage lab exec h1 -- tcpdump -Z root -ni eth0    # if root started the lab
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "A machine, as tenant/device/port, or a host.") var place: String
-        @Argument(parsing: .postTerminator, help: "The command. Default: a shell.") var command: [String] = []
+        @Argument(help: "A workload, as tenant/device/port, or a host.") var place: String
+        @Argument(parsing: .postTerminator, help: "The command to run. Default: a shell.") var command: [String] = []
 
         mutating func run() throws {
             let status = try Lab.running(options.name).execute(in: place, command.isEmpty ? [Lab.shell] : command)
@@ -186,14 +186,14 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Ping: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "ping", abstract: "Ping one machine from another.",
+            commandName: "ping", abstract: "Ping a workload or an IP address from a lab workload.",
             discussion: """
                     selvage lab ping acme/web/vm1 10.0.1.12
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The machine that pings.") var from: String
-        @Argument(help: "A machine or an address.") var to: String
-        @Option(name: .shortAndLong, help: "How many times.") var count = 4
+        @Argument(help: "The source workload, as tenant/device/port.") var from: String
+        @Argument(help: "The destination workload or IP address.") var to: String
+        @Option(name: .shortAndLong, help: "The number of echo requests to send.") var count = 4
 
         mutating func run() throws {
             let lab = try Lab.running(options.name)
@@ -201,7 +201,7 @@ struct LabCommand: AsyncParsableCommand {
             let machine = machines.first { $0.key.description == to }?.value
             guard machine != nil || IPAddress(to) != nil else {
                 let known = machines.keys.map(\.description).sorted().joined(separator: ", ")
-                throw LabError("\(to): no such machine, and no address", "there are \(known)")
+                throw LabError("\(to): not a workload or an IP address", "the workloads are \(known)")
             }
             let address = machine?.addresses.first?.address.description ?? to
             let status = try lab.execute(in: from, ["ping", "-c", "\(count)", "-i", "0.2", address])
@@ -211,62 +211,65 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Start: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "start", abstract: "Start the node of a host again after it ended.",
+            commandName: "start", abstract: "Start a lab host's node after it was killed or has exited.",
             discussion: """
                     selvage lab start h2
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The host.") var host: String
+        @Argument(help: "The lab host.") var host: String
 
         mutating func run() throws {
             _ = try Lab.running(options.name).ask(.start(host: host))
-            print("the node of \(host) runs")
+            print("the node of \(host) is running")
         }
     }
 
     struct Kill: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "kill", abstract: "End the node of a host at once, as a crash would.",
+            commandName: "kill", abstract: "Kill a lab host's node to simulate a crash.",
             discussion: """
-                Machines on the host keep running, but their packets go nowhere until selvage lab start.
+                The host's workloads keep running, but have no connectivity until you run selvage lab start.
 
                     selvage lab kill h2
                 """)
         @OptionGroup var options: Options
-        @Argument(help: "The host.") var host: String
+        @Argument(help: "The lab host.") var host: String
 
         mutating func run() throws {
             _ = try Lab.running(options.name).ask(.kill(host: host))
-            print("the node of \(host) is dead; selvage lab start \(host)\(options.again) starts it again")
+            print("the node of \(host) was killed; restart it with selvage lab start \(host)\(options.again)")
         }
     }
 
     struct Partition: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "partition", abstract: "Cut the underlay: hosts of different groups can't reach each other.",
+            commandName: "partition", abstract: "Partition the underlay into groups of hosts that can't reach each other.",
             discussion: """
-                Hosts that are not named form a group of their own. --zone cuts only one tunnel zone, as if one of several switches \
-                failed. selvage lab heal ends the partition.
+                Any hosts that you don't list form one more group. --zone partitions a single tunnel zone, which \
+                simulates the failure of one of several switches. Run selvage lab heal to restore connectivity.
 
                     selvage lab partition h1,h2 h3
                     selvage lab partition 'h1,h2 | h3'
                     selvage lab partition --zone second h1 h2 h3
                 """)
         @OptionGroup var options: Options
-        @Option(help: "The tunnel zone to cut. Default: all.") var zone: String?
-        @Argument(help: "Groups of hosts: names with commas between them.") var groups: [String]
+        @Option(help: "The tunnel zone to partition. Default: all zones.") var zone: String?
+        @Argument(help: "The groups, each a comma-separated list of hosts.") var groups: [String]
 
         mutating func run() throws {
             let groups = groups.flatMap { $0.split(whereSeparator: { $0 == "|" || $0 == " " }) }
                 .map { $0.split(separator: ",").map(String.init) }.filter { !$0.isEmpty }
             _ = try Lab.running(options.name).ask(.partition(groups, zone: zone))
-            print("the underlay\(zone.map { " of zone \($0)" } ?? "") is cut; selvage lab heal\(options.again) ends it")
+            print("""
+                the underlay\(zone.map { " of zone \($0)" } ?? "") is partitioned; to undo: selvage lab \
+                heal\(options.again)
+                """)
         }
     }
 
     struct Heal: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "heal", abstract: "End partitions and cuts: all hosts can reach each other again.",
+            commandName: "heal", abstract: "Remove all partitions and cuts to restore connectivity between hosts.",
             discussion: """
                     selvage lab heal
                 """)
@@ -281,7 +284,7 @@ struct LabCommand: AsyncParsableCommand {
     /// Runs on the main thread, before any other starts: Swift's thread pool crashes until the lab has its own /proc.
     struct Supervise: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "supervise", abstract: "Process 1 of a lab; lab up runs it.", shouldDisplay: false)
+            commandName: "supervise", abstract: "Run as a lab's init process. Started by selvage lab up.", shouldDisplay: false)
         @Option var directory: String
         @Option var file: String
         @Option var ready: Int32

@@ -10,7 +10,10 @@ enum LabPrinter {
     static func headline(_ status: LabStatus) {
         let kinds = Set(status.hosts.compactMap(\.datapath)).sorted().joined(separator: " and ")
         print(
-            "Lab \(status.name) is up: \(count(status.hosts.count, "host")), \(count(status.machines.count, "machine")), \(kinds) datapath."
+            """
+            Lab \(status.name) is up: \(count(status.hosts.count, "host")), \
+            \(count(status.machines.count, "workload")), \(kinds) datapath.
+            """
         )
         for host in status.hosts {
             for problem in host.problems { print("  \(host.name): \(problem)") }
@@ -33,7 +36,7 @@ enum LabPrinter {
         for cut in status.cuts ?? [] { print("cut: \(cut)") }
         print("")
         table(
-            ["MACHINE", "HOST", "MAC", "ADDRESSES"],
+            ["WORKLOAD", "HOST", "MAC", "ADDRESSES"],
             status.machines.map { [$0.port, $0.host, $0.mac, $0.addresses.joined(separator: ", ")] })
     }
 
@@ -42,7 +45,7 @@ enum LabPrinter {
         guard case .check(let results) = try lab.ask(.check) else { return false }
         print("")
         table(
-            ["  FROM", "TO", "WHAT", "RESULT", "RTT", ""],
+            ["  FROM", "TO", "PROBE", "RESULT", "RTT", ""],
             results.map { result in
                 [
                     (result.isRight ? "  " : "! ") + result.from, result.to, result.probe,
@@ -57,7 +60,7 @@ enum LabPrinter {
         let right = results.filter(\.isRight).count
         print(lines: "\n\(right) of \(results.count) as expected.")
         let wrong = results.filter { !$0.isRight }
-        if !wrong.isEmpty { print(lines: "\nWhy? These show each step:") }
+        if !wrong.isEmpty { print(lines: "\nTo find out why, trace the packets:") }
         for result in wrong {
             if let packet = result.packet { print("  selvage trace \(result.from) '\(packet)'") }
         }

@@ -8,14 +8,14 @@ struct LogLevelCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "log-level", abstract: "Show or change the log level of a running node.",
         discussion: """
-            The change lasts until the node restarts. To keep it, pass --log-level to selvage node.
+            The change lasts until the node restarts. To make it permanent, pass --log-level to selvage node.
 
                 selvage log-level debug --host h2
 
             \(ExitStatus.help)
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The new level.") var level: LogLevel?
+    @Argument(help: "The new log level. Omit to show the current level.") var level: LogLevel?
     @OptionGroup var node: NodeOptions
 
     func perform() async throws {

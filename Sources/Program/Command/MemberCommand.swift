@@ -11,13 +11,13 @@ import Wire
 struct MemberCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "member",
-        abstract: "Show, change, add or remove the members of a pool.",
+        abstract: "Show, change, add or remove the members of a load balancer pool.",
         discussion: """
-            TCP connections stay where they are when a member drains, goes down or gets another weight; a member that is removed \
-            loses its own.
+            Existing TCP connections stay on a member when it is drained, goes down or changes weight. Removing a \
+            member terminates its connections.
 
-            CONFIGURED shows --state, and HEALTH the result of health checks. A member gets new connections only while \
-            CONFIGURED is up and HEALTH isn't down.
+            CONFIGURED is the state set with --state, and HEALTH is the health check result. A member receives new \
+            connections only while CONFIGURED is up and HEALTH isn't down.
 
                 selvage member
                 selvage member shop/www
@@ -34,27 +34,29 @@ struct MemberCommand: ReportingCommand {
     @Argument(help: "The pool, as tenant/pool or a unique name. Omit to show all pools.", completion: .pools) var pool:
         String?
     @Argument(
-        help:
-            "The member: an address, BRIDGE/PORT, a name or alias of ports, or 'group NAME'; with :PORT where it has one of its own ([ADDRESS]:PORT for IPv6). Omit to show all."
+        help: """
+            The member: an IP address, BRIDGE/PORT, a port name or alias, or 'group NAME'. Append :PORT if the member \
+            has its own port number ([ADDRESS]:PORT for IPv6). Omit to show all members.
+            """
     )
     var address: String?
-    @Option(help: "up, drain (only sticky clients) or down (no new connections).") var state: String?
-    @Option(help: "Its share, 0 to \(PoolMember.largestWeight).") var weight: Int?
+    @Option(help: "The member's state: up, drain (sticky clients only) or down (no new connections).") var state: String?
+    @Option(help: "The member's relative weight, from 0 to \(PoolMember.largestWeight).") var weight: Int?
     @Flag(help: "Add the member to the pool.") var add = false
     @Flag(help: "Remove the member from the pool.") var remove = false
-    @Flag(help: "Show the node's local state: works without a quorum.") var stale = false
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     func validate() throws {
-        if add, remove { throw ValidationError("--add and --remove exclude each other") }
+        if add, remove { throw ValidationError("--add and --remove are mutually exclusive") }
         let isChange = add || remove || state != nil || weight != nil
-        if address == nil, isChange { throw ValidationError("name the member, as in 10.0.1.12:8080") }
+        if address == nil, isChange { throw ValidationError("specify the member, such as 10.0.1.12:8080") }
         if address != nil, !isChange {
             throw ValidationError("there is nothing to set: pass --state, --weight, --add or --remove")
         }
         if stale, isChange { throw ValidationError("--stale only shows members: a change needs a quorum") }
         if remove, state != nil || weight != nil {
-            throw ValidationError("a member that is taken out has no state and no weight")
+            throw ValidationError("--remove can't be combined with --state or --weight")
         }
     }
 
@@ -71,7 +73,7 @@ struct MemberCommand: ReportingCommand {
         var members: [MemberAnswer]
     }
 
-    private static let columns = ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "WHY", "SINCE", "CONNECTIONS"]
+    private static let columns = ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "REASON", "SINCE", "CONNECTIONS"]
 
     private var query: [(String, String)] { stale ? [("stale", "true")] : [] }
 
@@ -140,13 +142,15 @@ struct MemberCommand: ReportingCommand {
             add || place != nil && new["workload"] == nil ? nil : try await entry(overriding: Self.name(new), in: pool)
         if let (own, selector) = selected {
             if let selector, remove {
-                throw Complaint("\(member) is in \(pool) by \(Self.name(selector)): remove that, or pass --state down")
+                throw Complaint("""
+                    \(member) is in \(pool) through \(Self.name(selector)): remove that selector, or pass --state down
+                    """)
             }
             place = members.firstIndex { Self.name($0) == Self.name(own) }
             if place == nil { (place, members) = (members.count, members + [own]) }
         }
         if add {
-            if place != nil { throw Complaint("\(member) is in \(pool) already: leave --add out") }
+            if place != nil { throw Complaint("\(member) is already in \(pool): omit --add") }
             (new["weight"], new["state"]) = (.integer(weight ?? 1), .string(state ?? "up"))
             members.append(new)
         } else {
@@ -154,7 +158,7 @@ struct MemberCommand: ReportingCommand {
                 let found = try await self.members(of: pool).filter { $0.workload != nil }.map(\.member)
                 let known = (members + found).map { Self.name($0) }.joined(separator: ", ")
                 throw Complaint(
-                    "\(member) is no member of \(pool): it has \(known.isEmpty ? "none" : known); --add adds one")
+                    "\(member) is not a member of \(pool): it has \(known.isEmpty ? "none" : known); --add adds one")
             }
             if remove {
                 members.remove(at: place)
@@ -178,9 +182,9 @@ struct MemberCommand: ReportingCommand {
         let answer = try ChangeAnswer(response)
         let what =
             remove
-            ? "is out of"
+            ? "was removed from"
             : add
-                ? "is in"
+                ? "was added to"
                 : "has \([state.map { "state \($0)" }, weight.map { "weight \($0)" }].compactMap(\.self).joined(separator: " and ")) in"
         try output.show(answer) { print("\(member) \(what) \(pool), revision \(answer.revision)") }
         if add, try parse(member).selector != nil { note("selvage member \(pool) lists the workloads that it selects") }
@@ -221,7 +225,7 @@ struct MemberCommand: ReportingCommand {
             || name.split(separator: ".").count(where: { UInt8($0) != nil }) > 1
         {
             throw Complaint(
-                "\(text): write 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080", ExitStatus.usage)
+                "\(text): expected a member such as 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080", ExitStatus.usage)
         } else if name.hasPrefix("group ") {
             member.group = String(name.trimmingPrefix("group "))
         } else if name.contains("/") {

@@ -17,17 +17,19 @@ struct NewNodeOptions: ParsableArguments {
     @Option(name: .customLong("name"), help: "Name of the node.")
     var givenName = Name(argument: ClusterCommand.hostName)
     @Option(
-        help:
-            "Address of this host for other nodes, clients and tunnels. Default: the address on the route to the cluster for join, otherwise on the default route."
+        help: """
+            This host's IP address for peer, API and tunnel traffic. Default: the source address of the route to the \
+            cluster when joining, otherwise the address of the default route's interface.
+            """
     )
     var address: String?
-    @Option(help: "Port for other nodes.") var peerPort = 7420
-    @Option(help: "Port for clients.") var apiPort = 7421
-    @Option(help: "Address for tunnels, if it differs; \"none\" for a node that forwards nothing.")
+    @Option(help: "Port for node-to-node traffic.") var peerPort = 7420
+    @Option(help: "Port for the HTTP API.") var apiPort = 7421
+    @Option(help: "Tunnel endpoint address, if different from --address; \"none\" for a node that forwards no traffic.")
     var tunnelAddress: String?
-    @Option(help: "Directory of the node.") var data = NodeDirectory.standard
+    @Option(help: "The node's data directory.") var data = NodeDirectory.standard
 
-    @Flag(help: "Accept addresses that this host doesn't have: behind NAT, or configured later.") var anyAddress =
+    @Flag(help: "Allow addresses that aren't configured on this host, for example behind NAT.") var anyAddress =
         false
 
     var name: String { givenName.argument }
@@ -44,14 +46,14 @@ struct NewNodeOptions: ParsableArguments {
                 $0.own.family == wanted.family && $0.link != "lo" && $0.own.v6?.isLinkLocal != true
             }
             let reason =
-                "\(text) is on no interface of this host"
+                "\(text) is not on any interface of this host"
                 + others.prefix(8).map { "; \($0.link) has \($0.own)" }.joined()
             guard mayComeLater, !all.contains(where: { $0.network.contains(wanted) }) else {
                 throw Complaint(
                     "\(reason)\n    correct it, or add --any-address if the host is behind NAT or gets it later")
             }
             note("warning: \(reason)")
-            try confirm("Use it all the same?", false)
+            try confirm("Use it anyway?", false)
         }
     }
 
@@ -68,7 +70,7 @@ struct NewNodeOptions: ParsableArguments {
                 "can't choose an address: this host has \(found.isEmpty ? "no usable one" : found)\n    pass --address",
                 ExitStatus.usage)
         }
-        note("using address \(only.own) of \(only.link); --address chooses another")
+        note("using address \(only.own) of \(only.link); pass --address to override")
         return node(at: "\(only.own)")
     }
 
@@ -108,11 +110,11 @@ struct NewNodeOptions: ParsableArguments {
     mutating func validate() throws {
         if !isValidName(name) { throw ValidationError("--name \(name): use up to 63 letters, digits, -, _ and .") }
         for port in [peerPort, apiPort] where !(1...65_535).contains(port) {
-            throw ValidationError("\(port) is no port: use 1 to 65535")
+            throw ValidationError("\(port) is not a valid port: use 1 to 65535")
         }
         for case let text? in [address, tunnelAddress == "none" ? nil : tunnelAddress] {
             guard IPAddress(text) != nil else {
-                throw ValidationError("\(text) is no address: write one such as 192.0.2.1 or 2001:db8::1")
+                throw ValidationError("\(text) is not a valid IP address: use an address such as 192.0.2.1 or 2001:db8::1")
             }
         }
         if peerPort == apiPort { throw ValidationError("--peer-port and --api-port must differ") }

@@ -6,7 +6,7 @@ import Lab
 
 /// Options that select the nodes of a diagnostic command.
 struct NodeOptions: ParsableArguments {
-    @Option(help: "Host of the node to query. Default in a lab: all hosts.", completion: .hosts)
+    @Option(help: "The host to query. Default in a lab: all hosts.", completion: .hosts)
     var host: String?
     @OptionGroup var client: ClientOptions
 
@@ -21,7 +21,7 @@ struct NodeOptions: ParsableArguments {
         if let host {
             guard hosts.contains(host) else {
                 throw Complaint(
-                    "\(host): no such host; there are \(hosts.joined(separator: ", "))", ExitStatus.notFound)
+                    "\(host): no such host; the hosts are \(hosts.joined(separator: ", "))", ExitStatus.notFound)
             }
         }
         return hosts.filter { host == nil || $0 == host }.map {
@@ -84,7 +84,7 @@ struct NodeOptions: ParsableArguments {
                 let target = places.count == 1 ? host : nil
                 answers.append((host, try await request(client, target)))
             } catch let error where places.count > 1 && !(error is APIRefusal) {
-                let remedy = "selvage lab status shows which nodes run; selvage lab start \(host) starts it again"
+                let remedy = "selvage lab status shows which nodes are running; selvage lab start \(host) restarts this one"
                 note(lines: "\(host): \(error)\n    \(remedy)")
             }
         }

@@ -12,9 +12,9 @@ import Topology
 /// `selvage trace`.
 struct TraceCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "trace", abstract: "Show, step by step, what happens to a packet and why.",
+        commandName: "trace", abstract: "Trace a simulated packet through the virtual network, step by step.",
         discussion: """
-            The packet goes through the same simulation as real packets. Nothing is sent.
+            The trace uses the same forwarding logic as real traffic, but no packet is sent.
 
             Examples:
                 selvage trace vm1 sql1 tcp 5432
@@ -24,17 +24,19 @@ struct TraceCommand: ReportingCommand {
                 selvage trace acme/web/vm1 'tcp 10.0.1.11:40000 > 10.0.2.21:5432'
                 selvage trace acme/web/vm1 'udp to 10.0.2.21:53 ttl 1'
                 selvage trace acme/web/vm1 'arp who-has 10.0.1.1'
-            Options behind the packet: from ADDRESS, ttl N, length BYTES, vlan ID, eth-src MAC, eth-dst MAC. Give a \
-            captured packet by its bytes: frame 0e00...
+            You can append these options to the packet: from ADDRESS, ttl N, length BYTES, vlan ID, eth-src MAC, \
+            eth-dst MAC. To trace a captured packet, pass its bytes in hexadecimal: frame 0e00...
             """)
 
     @OptionGroup var output: OutputOptions
     @Argument(
-        help:
-            "Port where the packet arrives, as tenant/device/port or a unique end of that; outside for a published port.",
+        help: """
+            The ingress port, as tenant/device/port or a unique suffix. Use outside for external traffic to a \
+            published port.
+            """,
         completion: .ports
     ) var port: String
-    @Argument(help: "The packet, similar to tcpdump's output.") var packet: [String]
+    @Argument(help: "The packet to trace, in a syntax similar to tcpdump's output.") var packet: [String]
     @OptionGroup var node: NodeOptions
 
     func perform() async throws {
@@ -43,7 +45,7 @@ struct TraceCommand: ReportingCommand {
         guard output.isTable else { return try output.show(answer) {} }
         show(answer)
         for next in answer.next {
-            print(lines: "\nas it comes back, if the service lets it pass unchanged:")
+            print(lines: "\nafter the service function, assuming that it returns the packet unchanged:")
             show(next)
         }
     }
@@ -64,16 +66,16 @@ struct TraceCommand: ReportingCommand {
 /// `selvage flows`.
 struct FlowsCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "flows", abstract: "List the installed flows, with their packets and bytes.",
+        commandName: "flows", abstract: "List the installed datapath flows with their packet and byte counts.",
         discussion: """
                 selvage flows 10.0.1.11 --host h2
             """)
 
-    @Argument(help: "Only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
+    @Argument(help: "Show only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
-    @Flag(help: "Also list the standing flows, installed in advance for packets from tunnels.") var all = false
-    @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
+    @Flag(help: "Also list standing flows, which are preinstalled for traffic that arrives from tunnels.") var all = false
+    @Flag(help: "Include health checks. JSON and YAML output always includes them.") var checks = false
     @OptionGroup var node: NodeOptions
 
     func perform() async throws { try await node.report(Reports.flows, show: show) }
@@ -110,18 +112,18 @@ extension FlowAnswer {
 /// `selvage rules`.
 struct RulesCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "rules", abstract: "Count the packets that matched each rule, on all hosts together.",
+        commandName: "rules", abstract: "Show packet and byte counts for each rule, summed over all hosts.",
         discussion: """
-            Lists rules of chains, security groups and translations that matched a packet since the hosts' nodes started. Each \
-            packet counts on the host where it arrives.
+            Lists the chain, security group and NAT rules that have matched a packet since the nodes started. Each \
+            packet is counted on its ingress host.
 
                 selvage rules acme/web
             """)
 
-    @Argument(help: "Only rules whose line contains this text, such as a chain, an id, or drop.")
+    @Argument(help: "Show only rules that contain this text, such as a chain name, a rule ID or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
-    @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
+    @Flag(help: "Include all hosts in JSON and YAML output. Default: only the queried host.") var all = false
     @OptionGroup var node: NodeOptions
 
     func perform() async throws {
@@ -142,7 +144,7 @@ struct RulesCommand: ReportingCommand {
         var byHost: [String: [RuleAnswer]] = [:]
         for (host, answer) in try await node.askEverywhere(Reports.rules, arguments) {
             byHost[host] = answer
-            if answer == nil { note("\(host): its node doesn't answer, so its packets aren't counted") }
+            if answer == nil { note("\(host): its node isn't responding, so its packets aren't counted") }
         }
         try output.show(byHost) { show(byHost.values.flatMap(\.self)) }
     }
@@ -159,10 +161,10 @@ struct RulesCommand: ReportingCommand {
 /// `selvage tunnels`.
 struct TunnelsCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "tunnels", abstract: "Show which tunnels between hosts work.",
+        commandName: "tunnels", abstract: "Show the state of the tunnels between hosts.",
         discussion: """
-            Hosts send each other probes through the tunnels themselves (BFD, RFC 5880). A tunnel is down after a silence of \
-            DOWN AFTER. Routes through a host that is down aren't used while there are others.
+            Hosts monitor each tunnel with BFD (RFC 5880). A tunnel is declared down if no probe arrives within the \
+            time shown under DOWN AFTER. Routes through a host that is down are skipped if another route is available.
 
                 selvage tunnels --host h2
             """)
@@ -174,7 +176,7 @@ struct TunnelsCommand: ReportingCommand {
         try await node.report(Reports.tunnels, output: output) { answers in
             output.table(
                 [
-                    "HOST", "TO", "BY", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED", "ENCRYPTED",
+                    "HOST", "TO", "VIA", "STATE", "SINCE", "DOWN AFTER", "FAILURES", "SENT", "RECEIVED", "ENCRYPTED",
                     "KEY AGE",
                 ],
                 answers.flatMap { host, tunnels in
@@ -204,7 +206,7 @@ struct TunnelsCommand: ReportingCommand {
 /// `selvage datapath`.
 struct DatapathCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "datapath", abstract: "Show ports, counters, and reasons of dropped packets.",
+        commandName: "datapath", abstract: "Show datapath ports, counters and drop reasons.",
         discussion: """
                 selvage datapath --host h2 -o wide
             """)
@@ -243,7 +245,8 @@ struct TopologyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "topology", abstract: "Show the virtual devices as a tree.",
         discussion: """
-            Shows what the queried node knows, even without a quorum. selvage get and selvage export show more.
+            Shows the queried node's local view, so it works without a quorum. For more detail, use selvage get or \
+            selvage export.
 
                 selvage topology
             """)

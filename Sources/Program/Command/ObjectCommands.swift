@@ -10,8 +10,8 @@ import Topology
 
 /// The `--wait` options that several commands share.
 struct WaitOptions: ParsableArguments {
-    @Flag(help: "Return when all running nodes have applied the change.") var wait = false
-    @Option(help: "Seconds to wait at most.") var waitSeconds = 10
+    @Flag(help: "Wait until all running nodes have applied the change.") var wait = false
+    @Option(help: "Timeout for --wait, in seconds.") var waitSeconds = 10
 
     var query: [(String, String)] { wait ? [("wait", "true"), ("waitSeconds", "\(waitSeconds)")] : [] }
 
@@ -22,7 +22,7 @@ struct WaitOptions: ParsableArguments {
         if answer.lagging.isEmpty { return }
         note("not done within \(waitSeconds) s on \(answer.lagging.joined(separator: ", "))")
         for (host, reason) in (answer.reasons ?? [:]).sorted(by: <) { note("    \(host): \(reason)") }
-        if answer.reasons != nil { note("the switch goes on by itself when that is mended") }
+        if answer.reasons != nil { note("the encryption change resumes automatically once this is fixed") }
         throw ExitCode(ExitStatus.failed)
     }
 
@@ -30,7 +30,7 @@ struct WaitOptions: ParsableArguments {
 
 /// The `--force` of changes.
 struct ForceOption: ParsableArguments {
-    @Flag(help: "Make the change even if it breaks an expectation.") var force = false
+    @Flag(help: "Apply the change even if it breaks an expectation.") var force = false
 
     var query: [(String, String)] { force ? [("force", "true")] : [] }
 }
@@ -48,8 +48,8 @@ struct DeleteCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
-    @Argument(help: "The kind.", completion: .objectKinds) var kind: String
-    @Argument(help: "The object.", completion: .objectNames) var name: String
+    @Argument(help: "The object kind, such as bridge, router or port.", completion: .objectKinds) var kind: String
+    @Argument(help: "The name of the object.", completion: .objectNames) var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @OptionGroup var client: ClientOptions
@@ -66,8 +66,8 @@ struct DeleteCommand: ReportingCommand {
         let answer: ChangeAnswer = try await client.value(
             "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
         try output.show(answer) {
-            print("\(kind.name) \(name) is gone, revision \(answer.revision)")
-            for dependent in answer.dependents ?? [] { print("  with it: \(dependent)") }
+            print("\(kind.name) \(name) was deleted, revision \(answer.revision)")
+            for dependent in answer.dependents ?? [] { print("  also deleted: \(dependent)") }
         }
         try waiting.report(answer.wait)
     }
@@ -76,12 +76,12 @@ struct DeleteCommand: ReportingCommand {
 /// `selvage export`.
 struct ExportCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Print the topology as a manifest that recreates it.",
+        commandName: "export", abstract: "Export the topology as a manifest.",
         discussion: "    selvage export --tenant shop > shop.yaml")
     @OptionGroup var output: OutputOptions
-    @Option(help: "Only this tenant's devices.") var tenant: String?
-    @Flag(help: "Include ports with an owner, as ordinary ports.") var managed = false
-    @Flag(help: "Read the node's local state.") var stale = false
+    @Option(help: "Export only this tenant.") var tenant: String?
+    @Flag(help: "Include managed ports, such as those created by plugins, as ordinary ports.") var managed = false
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {

@@ -22,7 +22,10 @@ extension Objects {
                 "\(text): not the name of a \(kind.words): see selvage get \(kind.plural)", ExitStatus.usage)
         }
         throw Complaint(
-            "\(text): matches \(names.count) names: write more, such as \(names.prefix(4).joined(separator: " or "))",
+            """
+            \(text): matches \(names.count) names: use a longer name, such as \
+            \(names.prefix(4).joined(separator: " or "))
+            """,
             ExitStatus.usage)
     }
 }

@@ -11,7 +11,10 @@ enum Objects {
         }
         guard let kind = ObjectKind.all.first(where: { $0.name == word || $0.plural == word }) else {
             throw Complaint(
-                "\(word): no such kind; there are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and nodes; selvage get also lists workloads, vips and published",
+                """
+                \(word): no such kind; the kinds are \(ObjectKind.all.map(\.plural).joined(separator: ", ")) and \
+                nodes; selvage get also lists workloads, vips and published
+                """,
                 ExitStatus.usage)
         }
         return kind
@@ -29,7 +32,7 @@ enum Objects {
             case .ofDevice: "tenant/device/port"
             case .plain: "its name alone"
             }
-        throw Complaint("\(text): not the name of a \(kind.name): write \(form)", ExitStatus.usage)
+        throw Complaint("\(text): not the name of a \(kind.name): use \(form)", ExitStatus.usage)
     }
 
     /// The query that includes tenants without settings.

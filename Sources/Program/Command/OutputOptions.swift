@@ -10,7 +10,7 @@ struct OutputOptions: ParsableArguments {
     }
 
     @Option(
-        name: .shortAndLong, help: "Output format. A wide table keeps all details, and ignores the terminal's width.")
+        name: .shortAndLong, help: "Output format. The wide format shows all details and ignores the terminal width.")
     var output = Format
         .table
     @Flag(help: "Short for --output json.") var json = false

@@ -131,7 +131,7 @@ extension Patient {
                     node.start.map { .stopped(reason: briefly(error), start: $0) } ?? .silent(reason: briefly(error)))
             }
         }
-        return outcome ?? .absent(.silent(reason: "it didn't answer in \(seconds) s"))
+        return outcome ?? .absent(.silent(reason: "it didn't respond within \(seconds) s"))
     }
 }
 
@@ -164,7 +164,7 @@ extension Patient {
         let state = (try? files?.state.get()) ?? ClusterState()
         self.init(name: identity?.name ?? ClusterCommand.hostName)
         if case .failure(let error)? = files?.identity {
-            examination.problems = [NodeProblem(name, briefly(error), remedy: "restore it from a copy, or join anew")]
+            examination.problems = [NodeProblem(name, briefly(error), remedy: "restore it from a backup, or join the cluster again")]
         } else if case .failure(let error)? = files?.state {
             examination.problems = [NodeProblem(name, "a copy of its state can't be read: \(briefly(error))")]
         }
@@ -197,7 +197,7 @@ extension Patient {
             let copy = name.withUnsafeMutableBufferPointer({
                 $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
             })
-        else { throw SystemError(errno, "make a temporary directory") }
+        else { throw SystemError(errno, "create a temporary directory") }
         defer { try? manager.removeItem(atPath: copy) }
         for suffix in ["", "-wal"] where manager.fileExists(atPath: directory.stateFile + suffix) {
             try manager.copyItem(atPath: directory.stateFile + suffix, toPath: "\(copy)/state.db\(suffix)")

@@ -15,7 +15,7 @@ enum Plans {
         let done = "\(counts[0]) created, \(counts[1]) changed, \(counts[2]) deleted"
         print(plan.applied ? "done: \(done), revision \(plan.revision)" : "plan: \(text)")
         if let seconds = plan.confirmSeconds {
-            print("it is taken back in \(seconds) s, unless you run: selvage confirm \(plan.revision)")
+            print("the change will be rolled back in \(seconds) s, unless you run: selvage confirm \(plan.revision)")
         }
         guard let ports = plan.disconnects else { return }
         let names = ports.prefix(20).joined(separator: ", ") + (ports.count > 20 ? " and \(ports.count - 20) more" : "")

@@ -5,18 +5,19 @@ import Fields
 /// `selvage release`.
 struct ReleaseCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "release", abstract: "Give an interface that was bound to a port back to its host.",
+        commandName: "release", abstract: "Return a previously bound interface to its host.",
         discussion: """
-            An interface stays closed to its host after its port is gone, so that a machine behind it can't reach the host. \
-            Release a card that the host should use again. selvage status lists the closed interfaces.
+            After its port is unbound or deleted, an interface stays isolated from the host's network stack, so that a \
+            workload behind it can't reach the host. Release a NIC to let the host use it again. selvage status lists \
+            the isolated interfaces.
 
                 selvage release h1 eth2
 
             \(ExitStatus.help)
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The host.", completion: .hosts) var host: String
-    @Argument(help: "The interface there.") var interface: String
+    @Argument(help: "The host that has the interface.", completion: .hosts) var host: String
+    @Argument(help: "The interface to release.") var interface: String
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
@@ -24,7 +25,7 @@ struct ReleaseCommand: ReportingCommand {
             "POST", "/v1/node/release", query: [("host", host), ("interface", interface)])
         try output.show(answer) {
             print(
-                "\(interface) of \(host) \(answer["wasClosed"] == .boolean(true) ? "is the host's again" : "wasn't closed")"
+                "\(interface) of \(host) \(answer["wasClosed"] == .boolean(true) ? "was released" : "wasn't isolated")"
             )
         }
     }

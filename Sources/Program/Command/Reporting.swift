@@ -30,8 +30,8 @@ enum ExitStatus {
     static let usage: Int32 = 64
 
     static let help = """
-        Exit status: 0 done, 1 refused or failed, 3 not found, 4 changed concurrently or exists already, 5 the node can't be \
-        reached or the cluster has no quorum, 64 wrong usage.
+        Exit status: 0 success, 1 rejected or failed, 3 not found, 4 concurrent change or already exists, 5 node \
+        unreachable or no quorum, 64 usage error.
         """
 
     static func of(_ error: any Error) -> Int32 {
@@ -80,5 +80,5 @@ func confirm(_ question: String, _ isSure: Bool) throws {
 }
 
 func noteSilent(_ hosts: [String]) {
-    if !hosts.isEmpty { note("no answer from \(hosts.joined(separator: ", ")): what comes in there is missing") }
+    if !hosts.isEmpty { note("no response from \(hosts.joined(separator: ", ")): traffic that enters there isn't included") }
 }

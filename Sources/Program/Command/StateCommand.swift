@@ -6,9 +6,10 @@ import Client
 /// `selvage state`.
 struct StateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "state", abstract: "Show tracked connections, and how hosts replicate them.",
+        commandName: "state", abstract: "Inspect connection tracking state and its replication between hosts.",
         discussion: """
-            Without a subcommand it lists connections: selvage state :443 lists those with port 443.
+            Without a subcommand, lists tracked connections. For example, selvage state :443 lists connections on port \
+            443.
 
                 selvage state 10.0.1.11
             """, subcommands: [List.self, End.self, Peers.self, Diff.self, Rotate.self], defaultSubcommand: List.self)
@@ -18,19 +19,19 @@ extension StateCommand {
     struct List: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "list",
-            abstract: "List tracked connections, address translations, DHCP leases and multicast members.",
+            abstract: "List tracked connections, NAT mappings, DHCP leases and multicast members.",
             discussion: """
-                A connection is tracked if a rule of a device depends on it. ZONE is that device. Translated connections are listed \
-                with their router. Leases and multicast members are known on all hosts until they expire. PORTS are leased to the host \
-                for source translation: no other host uses them.
+                A connection is tracked if a rule on a bridge or router depends on its state. ZONE shows that device. \
+                NAT mappings are listed with their router. DHCP leases and multicast members are replicated to all \
+                hosts until they expire. PORTS shows the SNAT port ranges reserved for this host.
 
                     selvage state list :443 --host h2
                 """)
 
-        @Argument(help: "Only lines that contain this text: an address, a port such as :443, or a device.")
+        @Argument(help: "Show only lines that contain this text: an address, a port such as :443, or a device.")
         var matching: String?
         @OptionGroup var output: OutputOptions
-        @Flag(help: "Include health checks. JSON and YAML always have them.") var checks = false
+        @Flag(help: "Include health checks. JSON and YAML output always includes them.") var checks = false
         @OptionGroup var node: NodeOptions
 
         func perform() async throws {
@@ -56,7 +57,10 @@ extension StateCommand {
                 }
                 if let matching, matching.count(where: { $0 == "/" }) == 2 {
                     note(
-                        "connections are listed by address, not by port: selvage describe port \(matching) shows its own"
+                        """
+                        connections are listed by address, not by port: selvage describe port \(matching) shows the \
+                        port's connections
+                        """
                     )
                 }
             }
@@ -68,11 +72,11 @@ extension StateCommand.List {
     private func showTranslations(_ answer: StateAnswer) {
         let (list, count) = (answer.translations ?? [], answer.translationCount ?? 0)
         if count > 0 {
-            print("\(count) translated" + (list.count == count ? "" : ", \(list.count) shown"))
+            print("\(count) with NAT" + (list.count == count ? "" : ", \(list.count) shown"))
         }
         if !list.isEmpty {
             output.table(
-                ["ROUTER", "CONNECTION", "BECOMES", "STATE", "IDLE", "AGE", "LEFT"],
+                ["ROUTER", "CONNECTION", "AFTER NAT", "STATE", "IDLE", "AGE", "LEFT"],
                 list.map { one in
                     [one.router, one.connection, one.becomes, one.state]
                         + [one.idleSeconds, one.ageSeconds, one.leftSeconds].map { "\(Int($0)) s" }
@@ -80,7 +84,7 @@ extension StateCommand.List {
         }
         if let tenants = answer.tenants, !tenants.isEmpty {
             output.table(
-                ["TENANT", "CONNECTIONS", "REFUSED", "TRANSLATED", "REFUSED"],
+                ["TENANT", "CONNECTIONS", "REFUSED", "NAT MAPPINGS", "REFUSED"],
                 tenants.map {
                     [
                         $0.name, "\($0.connections)", "\($0.connectionsRefused)", "\($0.translations)",
@@ -120,10 +124,11 @@ extension StateCommand.List {
 extension StateCommand {
     struct Peers: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "peers", abstract: "Show how flow state is replicated between hosts.",
+            commandName: "peers", abstract: "Show the status of flow state replication between hosts.",
             discussion: """
-                WAITING counts changes that aren't sent to the peer yet, UNACKED datagrams that it hasn't acknowledged, MISSING \
-                datagrams from it that haven't arrived. RESENT counts retransmitted datagrams, COMPARED comparisons of both tables.
+                WAITING counts changes not yet sent to the peer. UNACKED counts datagrams that the peer hasn't \
+                acknowledged, and MISSING counts datagrams from the peer that haven't arrived. RESENT counts \
+                retransmissions, and COMPARED counts comparisons of the two hosts' tables.
 
                     selvage state peers --host h2
                 """)
@@ -134,7 +139,7 @@ extension StateCommand {
             try await node.report(Reports.replication, output: output) { answers in
                 output.table(
                     [
-                        "HOST", "PEER", "HEARD", "WAITING", "UNACKED", "MISSING", "SENT", "RECEIVED", "RESENT",
+                        "HOST", "PEER", "LAST SEEN", "WAITING", "UNACKED", "MISSING", "SENT", "RECEIVED", "RESENT",
                         "COMPARED",
                     ],
                     answers.flatMap { host, answer in
@@ -160,9 +165,9 @@ extension StateCommand {
             for secret in answer.secrets {
                 print(
                     "    secret \(secret.number) \(secret.state), \(secret.fingerprint.prefix(16))"
-                        + (secret.isHere ? "" : ", not here yet"))
+                        + (secret.isHere ? "" : ", not received yet"))
             }
-            if let problem = answer.journalProblem { print("    the journal is not written: \(problem)") }
+            if let problem = answer.journalProblem { print("    the journal can't be written: \(problem)") }
         }
     }
 
@@ -170,14 +175,15 @@ extension StateCommand {
         static let configuration = CommandConfiguration(
             commandName: "diff", abstract: "Compare the replicated flow state of two hosts.",
             discussion: """
-                Changes during the comparison show up as differences: run it again. Exit status 1 when the hosts differ. Only the \
-                first thousand connections of each host are compared line by line.
+                State that changes during the comparison shows up as a difference, so run the command again to \
+                confirm. Only the first 1,000 connections on each host are compared individually. Exits with status 1 \
+                if the hosts differ.
 
                     selvage state diff h1 h2
                 """)
         @OptionGroup var output: OutputOptions
-        @Argument(help: "A host.", completion: .hosts) var one: String
-        @Argument(help: "Another one.", completion: .hosts) var other: String
+        @Argument(help: "The first host.", completion: .hosts) var one: String
+        @Argument(help: "The second host.", completion: .hosts) var other: String
         @OptionGroup var node: NodeOptions
 
         func perform() async throws {
@@ -221,10 +227,11 @@ extension StateCommand {
     struct Rotate: ReportingCommand {
         static let configuration = CommandConfiguration(
             commandName: "rotate",
-            abstract: "Replace the secret that encrypts flow state between nodes.",
+            abstract: "Rotate the secret that encrypts flow state between nodes.",
             discussion: """
-                All nodes get the new secret, then encrypt with it. Two minutes later the old one is deleted. This happens \
-                automatically when a node is removed. selvage state peers shows the progress.
+                Nodes start to encrypt with the new secret once all of them have received it. The old secret is \
+                deleted two minutes later. The secret is also rotated automatically when a node is removed. Use \
+                selvage state peers to follow the progress.
 
                     selvage state rotate
                 """)
@@ -232,7 +239,7 @@ extension StateCommand {
 
         func perform() async throws {
             try await client.call("POST", "/v1/cluster/state-secrets/rotate")
-            print("a new secret takes over; selvage state peers shows the progress")
+            print("secret rotation started; selvage state peers shows the progress")
         }
     }
 }

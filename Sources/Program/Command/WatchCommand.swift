@@ -11,16 +11,19 @@ import Wire
 struct WatchCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "watch",
-        abstract: "Print changes as they happen. -o wide adds time and caller, --json also the whole object.",
+        abstract: "Stream topology changes as they happen.",
         discussion: """
-            Exit status 4 when changes after --revision are not known any more: read everything again, then watch from there.
+            -o wide adds the time and author of each change, and --json also includes the full object.
+
+            Exits with status 4 if the changes after --revision are no longer available. In that case, list the \
+            objects again and watch from the current revision.
 
                 selvage watch --tenant acme --kind port
             """
     )
     @Option(help: "Start after this revision. Default: the current one.") var revision: UInt64?
-    @Option(help: "Only objects of this kind.", completion: .objectKinds) var kind: String?
-    @Option(help: "Only this tenant's objects.", completion: .tenants) var tenant: String?
+    @Option(help: "Show only objects of this kind.", completion: .objectKinds) var kind: String?
+    @Option(help: "Show only this tenant's objects.", completion: .tenants) var tenant: String?
     @OptionGroup var output: OutputOptions
     @OptionGroup var client: ClientOptions
 
@@ -46,7 +49,7 @@ struct WatchCommand: ReportingCommand {
         let data = fields["data"] ?? "{}"
         switch fields["event"] {
         case "compacted":
-            note("changes after revision \(revision ?? 0) are not known any more: read everything again")
+            note("changes after revision \(revision ?? 0) are no longer available: list the objects again")
             throw ExitCode(ExitStatus.conflict)
         case "unauthorized":
             throw Complaint(

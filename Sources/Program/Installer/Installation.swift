@@ -141,10 +141,13 @@ package struct Installation {
             report("\(isDryRun ? "would remove" : "removed") \(tree.root + file.path)")
         }
         if managesService, !isDryRun { try initSystem.reload() }
-        if found.count > files.count { report("\(InstalledFile.options) stays, because it was edited") }
+        if found.count > files.count { report("\(InstalledFile.options) was kept because it was edited") }
         if ownsService, !isStaged {
             report(
-                "The node's data stays, and a voter still counts toward the quorum until selvage cluster remove removes it."
+                """
+                The node's data was kept, and a voter still counts toward the quorum until selvage cluster remove \
+                removes it.
+                """
             )
         }
     }

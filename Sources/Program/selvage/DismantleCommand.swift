@@ -10,17 +10,17 @@ import Node
 /// `selvage dismantle`: for the removal of a package or a container.
 struct DismantleCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "dismantle", abstract: "Remove what a stopped node leaves in the kernel. Its files stay.",
+        commandName: "dismantle", abstract: "Remove a stopped node's kernel state, but keep its data.",
         shouldDisplay: false)
 
-    @Option(help: "Directory of the node.") var data = NodeDirectory.standard
+    @Option(help: "The node's data directory.") var data = NodeDirectory.standard
     @Option(help: "Unix socket of the node.") var socket = ClientOptions.standardSocket
     @Argument(parsing: .allUnrecognized, help: "The node's other options, which are ignored.") var others: [String] = []
 
     func run() throws {
         ServiceManager().startLogging(format: .text)
         if (try? UnixSocket.connect(to: socket)) != nil {
-            throw NodeError("a node still answers at \(socket)", "stop it first")
+            throw NodeError("a node is still listening on \(socket)", "stop it first")
         }
         try Node.dismantle(NodeDirectory(data), socket: socket)
         for path in NodeConfiguration(directory: NodeDirectory(data), socket: socket).runtimeFiles {

@@ -5,7 +5,7 @@ import Gateway
 /// Ends the routing daemons of a node that was killed. A shell that outlives the node runs it (`ProcessWatch`).
 struct FarewellCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: GracefulShutdownRelay.subcommand, abstract: "Ends the routing daemons of a node that was killed.",
+        commandName: GracefulShutdownRelay.subcommand, abstract: "Stops the routing daemons of a node that was killed.",
         shouldDisplay: false)
 
     @Option var terminal: String?

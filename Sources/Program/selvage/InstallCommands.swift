@@ -6,17 +6,19 @@ import Installer
 
 struct InstallOptions: ParsableArguments {
     @Option(
-        help:
-            "Directory for the program, plugins and completions. Default: that of the existing installation, or /usr/local."
+        help: """
+            Installation prefix for the binary, plugins and shell completions. Default: the prefix of the existing \
+            installation, or /usr/local.
+            """
     )
     var prefix: String?
-    @Option(help: "Work below this directory, to build a package or a disk image.") var root: String?
-    @Flag(help: "Leave the running service alone.") var filesOnly = false
-    @Flag(help: "Only print what would change.") var dryRun = false
+    @Option(help: "Use this directory as the file system root, to build a package or a disk image.") var root: String?
+    @Flag(help: "Change files only, without stopping or restarting the service.") var filesOnly = false
+    @Flag(help: "Show the changes without applying them.") var dryRun = false
 
     func validate() throws {
         // A script's unset variable must not select the running host.
-        if root == "" { throw ValidationError("--root is empty: name a directory, or leave it out for this host") }
+        if root == "" { throw ValidationError("--root is empty: specify a directory, or omit --root for this host") }
     }
 
     func installation() throws -> Installation {
@@ -30,9 +32,9 @@ struct InstallOptions: ParsableArguments {
 /// `selvage install`.
 struct InstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "install", abstract: "Install or upgrade this binary, with its service, plugins and completions.",
+        commandName: "install", abstract: "Install or upgrade Selvage from this binary, with its service, plugins and shell completions.",
         discussion: """
-            Needs root. Restarts the service if it is running. Refuses if Selvage is installed as a package.
+            Requires root. Restarts the service if it is running. Fails if Selvage was installed by a package manager.
 
                 selvage install --prefix /usr
             """)
@@ -49,10 +51,10 @@ struct InstallCommand: AsyncParsableCommand {
 /// `selvage uninstall`.
 struct UninstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "uninstall", abstract: "Stop the service and remove what selvage install wrote.",
+        commandName: "uninstall", abstract: "Stop the service and remove the files created by selvage install.",
         discussion: """
-            This host's workloads lose their network. The node's data stays. To retire the host, run selvage cluster remove first: \
-            a stopped voter can cost the cluster its quorum.
+            Workloads on this host lose connectivity. The node's data directory is kept. To decommission the host, run \
+            selvage cluster remove first, because stopping a voter can cause a loss of quorum.
 
                 selvage uninstall --dry-run
             """)

@@ -13,15 +13,16 @@ struct KubernetesCommand: ParsableCommand {
     struct Recover: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "recover",
-            abstract: "Create a new cluster from this pod's node, when a majority of the voters is lost for good.",
+            abstract: "Rebuild the cluster from this pod's node after a permanent loss of quorum.",
             discussion: """
-                Stops the node, runs selvage cluster recover, and starts the node again. The other pods join by themselves.
+                Stops the node, runs selvage cluster recover, and restarts the node. The other pods rejoin \
+                automatically.
 
                     selvage kubernetes recover --cluster ID
                 """)
-        @Option(help: "The cluster's id, as shown by selvage cluster status. Confirms the recovery.") var cluster:
+        @Option(help: "The cluster ID, as shown by selvage cluster status. Required as confirmation.") var cluster:
             String
-        @Flag(help: "Proceed even if a majority answers.") var force = false
+        @Flag(help: "Proceed even if a majority of the voters is still reachable.") var force = false
 
         func run() throws {
             // The text output would advise steps that pods take by themselves.

@@ -13,40 +13,40 @@ import Synchronization
 /// `selvage node`: runs the node of this host.
 struct NodeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "node", abstract: "Run the node of this host until it is told to stop.",
+        commandName: "node", abstract: "Run this host's node in the foreground.",
         discussion: """
-            Run selvage cluster init or selvage cluster join first: they create the node's files. The node starts to forward with \
-            the state that it has stored, and updates it as soon as it reaches the cluster.
+            Run selvage cluster init or selvage cluster join first to create the node's data directory. The node \
+            starts forwarding from its stored state, and catches up as soon as it reaches the cluster.
 
                 selvage node --datapath userspace --log-level debug
             """)
 
-    @Option(help: "Directory of the node.")
+    @Option(help: "The node's data directory.")
     var data = NodeDirectory.standard
-    @Option(help: "Unix socket that the node serves to local tools.")
+    @Option(help: "Path of the Unix socket on which the node serves the local API.")
     var socket = ClientOptions.standardSocket
-    @Option(help: "Engine that carries packets: auto, kernel or userspace.")
+    @Option(help: "The datapath that forwards packets: auto, kernel or userspace.")
     var datapath: NodeConfiguration.DatapathChoice = .auto
-    @Option(help: "Packet threads of the userspace engine.")
+    @Option(help: "The number of packet processing threads in the userspace datapath.")
     var threads = 1
     @Flag(
         inversion: .prefixedNo,
-        help: "Whether the kernel or the network card splits large segments in VXLAN tunnels of the userspace engine.")
+        help: "Use segmentation offload (GSO) for VXLAN tunnels in the userspace datapath.")
     var largeSegments = true
     @Option(
         help:
-            "File that configures the routing of this host's own address. Default: underlay.yaml in the directory, if it exists."
+            "Configuration file for a routed underlay. Default: underlay.yaml in the data directory, if it exists."
     )
     var underlay: String?
     @Flag(
         inversion: .prefixedNo,
-        help: "Whether the cluster follows this host to a new address, as after a new DHCP lease.")
+        help: "Update the cluster automatically when this host's address changes, such as after a new DHCP lease.")
     var followAddress = true
-    @Option(help: "Lowest level that is logged. selvage log-level changes it while the node runs.")
+    @Option(help: "The minimum level to log. Use selvage log-level to change it at run time.")
     var logLevel = LogLevel.info
     @Option(help: "Format of the log on standard output.")
     var logFormat = LogFormat.text
-    @Option(help: "Daily snapshots that a voter keeps in its directory; 0 turns them off.")
+    @Option(help: "The number of daily snapshots that a voter keeps in its data directory; 0 disables them.")
     var keepSnapshots = 7
     @Option(help: .hidden) var kubernetesApiServer: String?
     @Option(help: .hidden) var snapshotSeconds: UInt16?
@@ -103,7 +103,7 @@ struct NodeCommand: AsyncParsableCommand {
         node.onRestart { end.yield(.restart($0)) }
         try await node.start()
         Log.node.info("node \(node.name) is ready", metadata: ["version": "\(Founding.version)"])
-        service.notify("READY=1\nSTATUS=node \(node.name) forwards")
+        service.notify("READY=1\nSTATUS=node \(node.name) is forwarding")
         let signal = EndSignal(on: signals) { end.yield(.signal) }
         let ending = await ends.first { _ in true } ?? .signal
         if case .signal = ending { service.notify("STOPPING=1") }
@@ -157,5 +157,5 @@ private func startAgain(after outdated: OutdatedStart?) throws {
     pthread_sigmask(SIG_SETMASK, &none, nil)
     // The real path keeps the name of the process. It is gone if the program was replaced meanwhile.
     execv((try? realPath("/proc/self/exe")) ?? "/proc/self/exe", &arguments)
-    throw SystemError(errno, "start the node again")
+    throw SystemError(errno, "restart the node")
 }

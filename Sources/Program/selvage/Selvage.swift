@@ -10,9 +10,9 @@ import Runtimes
 struct Selvage: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "selvage",
-        abstract: "Virtual networks for clusters: bridges, routers and ports, without a database to run.",
+        abstract: "Selvage is a multi-tenant overlay network for VMs and containers.",
         discussion: """
-            Try it on this machine, without root:
+            Try it on this computer, without root:
                 selvage lab up
                 selvage lab check
                 selvage trace acme/web/vm1 'icmp to 10.0.1.12'
@@ -25,9 +25,9 @@ struct Selvage: AsyncParsableCommand {
         ],
         groupedSubcommands: [
             CommandGroup(name: "Topology", subcommands: Commands.topology),
-            CommandGroup(name: "Diagnosis", subcommands: Commands.why),
+            CommandGroup(name: "Troubleshooting", subcommands: Commands.why),
             CommandGroup(
-                name: "Running",
+                name: "Administration",
                 subcommands: [
                     Commands.cluster, Commands.remote, Commands.use, NodeCommand.self, Commands.lab,
                     InstallCommand.self, UninstallCommand.self,

@@ -8,21 +8,21 @@ import Manifest
 /// The files of `apply` and `diff`, which form one manifest.
 struct ManifestOptions: ParsableArguments {
     @Argument(
-        help: .init("Manifests, or directories of them; \"-\" is standard input.", valueName: "file"),
+        help: .init("Manifest files or directories, or - for standard input.", valueName: "file"),
         completion: .file())
     var paths: [String] = []
     @Option(
         name: [.customShort("f"), .customLong("file")],
-        help: .init("The same as an argument; may be repeated.", valueName: "file"), completion: .file())
+        help: .init("A manifest file or directory, as an alternative to the argument; may be repeated.", valueName: "file"), completion: .file())
     var files: [String] = []
-    @Flag(help: "Add to the existing objects and their lists, and remove nothing.") var merge = false
-    @Flag(help: "Keep the objects that the manifest omits. Those that it names are replaced; see --merge.") var keep =
+    @Flag(help: "Merge the manifest into the existing objects and their lists, without removing anything.") var merge = false
+    @Flag(help: "Keep objects that the manifest omits. Unlike with --merge, objects in the manifest are replaced.") var keep =
         false
-    @Flag(help: "Delete ports that are in use, even in a protected tenant.") var allowDisconnect = false
+    @Flag(help: "Allow deleting ports that are in use, even in a protected tenant.") var allowDisconnect = false
 
     func validate() throws {
         if paths.isEmpty, files.isEmpty {
-            throw ValidationError("name a manifest, a directory, or - for standard input")
+            throw ValidationError("specify a manifest, a directory, or - for standard input")
         }
     }
 
@@ -47,8 +47,9 @@ struct ApplyCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Update tenants to match a manifest.",
         discussion: """
-            A tenant in the manifest loses the objects that the manifest omits, unless you pass --merge. Other tenants, hosts \
-            and zones stay as they are. All files form one atomic change. Applying them again changes nothing.
+            For each tenant in the manifest, objects that the manifest omits are deleted, unless you pass --merge or \
+            --keep. Tenants, hosts and zones that aren't in the manifest are left unchanged. All files are applied as \
+            one atomic change, and applying them again has no effect.
 
                 selvage apply network.yaml --dry-run
                 selvage apply networks/ --wait
@@ -70,7 +71,8 @@ struct DiffCommand: ReportingCommand {
         discussion: """
                 selvage diff network.yaml
 
-            Exit status 0 when nothing would change, 1 when something would, 2 for trouble such as mistakes in the file, 5 without a node or quorum.
+            Exit status: 0 no differences, 1 differences found, 2 invalid manifest or other error, 5 node unreachable \
+            or no quorum.
             """)
     @OptionGroup var manifest: ManifestOptions
     @OptionGroup var output: OutputOptions

@@ -11,7 +11,7 @@ struct ChangeOptions: ParsableArguments {
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @Option(
         help: .init(
-            "Roll the change back after this time, such as 90 or 2m, unless selvage confirm keeps it.",
+            "Roll the change back after this time, such as 90 or 2m, unless you run selvage confirm.",
             valueName: "seconds"),
         transform: seconds)
     var confirm: Int?
@@ -30,7 +30,7 @@ struct ChangeOptions: ParsableArguments {
 
     @Sendable private static func seconds(_ text: String) throws -> Int {
         guard let seconds = Int(text) ?? milliseconds(in: text).map({ Int($0 / 1000) }) else {
-            throw ValidationError("write a time such as 90, 90s, 2m or 1h")
+            throw ValidationError("expected a duration such as 90, 90s, 2m or 1h")
         }
         return seconds
     }

@@ -8,11 +8,14 @@ import Topology
 /// The object that a command changes.
 struct ObjectArguments: ParsableArguments {
     @Argument(
-        help: .init("One of: \(ObjectKind.editable.map(\.name).joined(separator: ", ")).", valueName: "kind"),
+        help: .init("The object kind: \(ObjectKind.editable.map(\.name).joined(separator: ", ")).", valueName: "kind"),
         completion: .objectKinds)
     var kindName: String
     @Argument(
-        help: "TENANT/NAME, or TENANT/DEVICE/NAME for a port. For an existing object, a unique end is enough.",
+        help: """
+            The object, as TENANT/NAME, or TENANT/DEVICE/NAME for a port. For an existing object, a unique suffix is \
+            enough.
+            """,
         completion: .objectNames)
     var name: String
 
@@ -30,7 +33,7 @@ struct ObjectArguments: ParsableArguments {
         let (list, rest) = isImplied ? (lists[0], words) : (words[0], Array(words.dropFirst()))
         guard !rest.isEmpty, !list.contains("=") else {
             throw Complaint(
-                "name a list, then the item\n    the lists of a \(kindName) are: \(lists.joined(separator: ", "))",
+                "specify a list, then the item\n    the lists of a \(kindName) are: \(lists.joined(separator: ", "))",
                 ExitStatus.usage)
         }
         return [
@@ -55,9 +58,10 @@ extension CompletionKind {
 /// `selvage create`.
 struct CreateCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Create an object, and its tenant if that is new.",
+        commandName: "create", abstract: "Create an object, and its tenant if necessary.",
         discussion: """
-            Keys and values are those of manifests. Commas separate the items of a list, and dots lead into nested keys.
+            Keys and values are the same as in manifests. Separate list items with commas, and use dots for nested \
+            keys.
 
                 selvage create bridge shop/lan subnet=10.0.1.0/24 dhcp=true
                 selvage create router shop/gw links=lan outside=hosts
@@ -66,7 +70,7 @@ struct CreateCommand: ReportingCommand {
             \(ExitStatus.help)
             """)
     @OptionGroup var object: ObjectArguments
-    @Argument(help: .init("Its settings.", valueName: "key=value"), completion: .keys(ofLists: false)) var fields:
+    @Argument(help: .init("The object's settings.", valueName: "key=value"), completion: .keys(ofLists: false)) var fields:
         [String] = []
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
@@ -80,9 +84,9 @@ struct CreateCommand: ReportingCommand {
 /// `selvage set`.
 struct SetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Change keys of an object.",
+        commandName: "set", abstract: "Change an object's settings.",
         discussion: """
-            Keys and values are those of manifests. An empty value restores the default.
+            Keys and values are the same as in manifests. An empty value restores the default.
 
                 selvage set port shop/lan/vm security=web,ssh
                 selvage set bridge shop/lan dhcp.lease=1h description=
@@ -105,9 +109,9 @@ struct SetCommand: ReportingCommand {
 /// `selvage add`.
 struct AddCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "add", abstract: "Add a rule, member, route or other item to a list of an object.",
+        commandName: "add", abstract: "Add a rule, pool member, route or other list item to an object.",
         discussion: """
-            Adding an item that the list has already changes nothing.
+            Adding an item that is already in the list has no effect.
 
                 selvage add security-group shop/web in protocol=tcp port=443
                 selvage add router shop/gw publish port=2200 to=vm target=22
@@ -118,9 +122,9 @@ struct AddCommand: ReportingCommand {
             """)
     @OptionGroup var object: ObjectArguments
     @Argument(
-        help: .init("The list's key, then values or the KEY=VALUE pairs of one item.", valueName: "list item"),
+        help: .init("The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
         completion: .keys(ofLists: true)) var words: [String]
-    @Option(help: .init("Insert before the item with this id or position. Default: append.", valueName: "id"))
+    @Option(help: .init("Insert before the item with this ID or position. Default: append.", valueName: "id"))
     var before: String?
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
@@ -135,9 +139,10 @@ struct AddCommand: ReportingCommand {
 /// `selvage remove`.
 struct RemoveCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Remove an item from a list of an object.",
+        commandName: "remove", abstract: "Remove a rule, pool member, route or other list item from an object.",
         discussion: """
-            Name the item as for selvage add, by its id, or by keys that no other item has. selvage delete removes whole objects.
+            Specify the item as you would for selvage add, by its ID, or by any keys that identify it uniquely. To \
+            delete a whole object, use selvage delete.
 
                 selvage remove security-group shop/web in protocol=tcp port=443
                 selvage remove router shop/gw publish port=2200
@@ -146,7 +151,7 @@ struct RemoveCommand: ReportingCommand {
             """)
     @OptionGroup var object: ObjectArguments
     @Argument(
-        help: .init("The list's key, then values or the KEY=VALUE pairs of one item.", valueName: "list item"),
+        help: .init("The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
         completion: .keys(ofLists: true)) var words: [String]
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
@@ -169,7 +174,7 @@ struct RenameCommand: ReportingCommand {
             \(ExitStatus.help)
             """)
     @OptionGroup var object: ObjectArguments
-    @Argument(help: "The new name, without tenant and device.") var newName: String
+    @Argument(help: "The new name, without the tenant or device prefix.") var newName: String
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
 

@@ -11,17 +11,18 @@ import Topology
 /// `selvage edit`.
 struct EditorCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "edit", abstract: "Change an object in your text editor.",
+        commandName: "edit", abstract: "Edit an object in your text editor.",
         discussion: """
-            Opens the object's keys in $VISUAL or $EDITOR, and applies those that you change. If the change is refused, the editor \
-            opens again with the reason. Text that wasn't applied stays in a file.
+            Opens the object as YAML in $VISUAL or $EDITOR, and applies the keys that you change. If the change is \
+            rejected, the editor reopens and shows the reason. Edits that weren't applied are saved to a file for use \
+            with --resume.
 
                 selvage edit router shop/gw
 
             \(ExitStatus.help)
             """)
     @OptionGroup var object: ObjectArguments
-    @Option(help: .init("Continue with the text that an earlier attempt left.", valueName: "file"), completion: .file())
+    @Option(help: .init("Resume from the file saved by an earlier edit.", valueName: "file"), completion: .file())
     var resume: String?
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
@@ -41,7 +42,7 @@ struct EditorCommand: ReportingCommand {
                     break
                 } catch  where isatty(STDIN_FILENO) == 1 {
                     refused = (text, error)
-                    comment = "\(header)\nNot applied; quit without a change to give up.\n\("\(error)" as TerminalText)"
+                    comment = "\(header)\nNot applied; quit without editing to cancel.\n\("\(error)" as TerminalText)"
                     guard ExitStatus.of(error) == ExitStatus.conflict else { continue }
                     comment +=
                         "\nSaving again overwrites these new values:\n" + (try file.rebase(onto: try await load().text))
@@ -49,7 +50,7 @@ struct EditorCommand: ReportingCommand {
             }
         } catch {
             throw Complaint(
-                "\(error)\nyour text is kept: selvage edit \(object.kindName) \(name) --resume \(file.path)",
+                "\(error)\nyour edits were saved: selvage edit \(object.kindName) \(name) --resume \(file.path)",
                 ExitStatus.of(error))
         }
         if plan.applied || plan.items.isEmpty {
@@ -79,7 +80,7 @@ private struct EditedFile {
     init(resuming path: String) throws {
         self.path = path
         guard access(basePath, R_OK) == 0 else {
-            throw Complaint("--resume \(path): name a file that selvage edit has left", ExitStatus.usage)
+            throw Complaint("--resume \(path): expected a file saved by selvage edit", ExitStatus.usage)
         }
     }
 
@@ -129,7 +130,7 @@ private struct EditedFile {
         let (base, text) = (try YAMLReader.parse(ManifestFile.text(at: basePath), file: basePath), try text())
         // An emptied file cancels, as in Git.
         let edited = text.allSatisfy(\.isWhitespace) ? base : try YAMLReader.parse(text, file: path)
-        guard edited.isObject else { throw Complaint("\(path): write KEY: VALUE lines") }
+        guard edited.isObject else { throw Complaint("\(path): expected KEY: VALUE lines") }
         if let empty = edited.members.first(where: \.value.isNull) {
             throw Complaint(
                 "\(path):\(empty.position.line): \(empty.key) has no value\n    fill it in, or delete the line to restore the default"

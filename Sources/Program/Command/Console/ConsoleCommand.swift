@@ -9,20 +9,20 @@ import NIOPosix
 /// `selvage console`.
 struct ConsoleCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "console", abstract: "Show the network in a browser: problems, a map, traffic and changes.",
+        commandName: "console", abstract: "Open the web console to view problems, topology, traffic and changes.",
         discussion: """
-            The page has your rights, and works until this command ends.
+            The console acts with your permissions, and is available until this command exits.
 
                 selvage console
                 selvage console --port 8080 --no-open
             """)
 
-    @Option(help: "The port to listen on. Default: a free one.") var port: UInt16?
+    @Option(help: "The port to listen on. Default: any free port.") var port: UInt16?
     @Option(
         name: .customLong("listen"),
         help: "The address to listen on, such as 0.0.0.0 in a container. The connection isn't encrypted.")
     var listenAddress = "127.0.0.1"
-    @Flag(help: "Only print the address.") var noOpen = false
+    @Flag(help: "Print the URL without opening a browser.") var noOpen = false
     @OptionGroup var client: ClientOptions
 
     private static let connectionLimit = 512
@@ -38,7 +38,7 @@ struct ConsoleCommand: ReportingCommand {
         let address = "http://\(host.contains(":") ? "[\(host)]" : host):\(port)/#secret=\(relay.secret)"
         try Signals.startCatching()
         _ = writeOut(Array((address + "\n").utf8))
-        note("Whoever has this address has your rights. Ctrl-C ends it.")
+        note("Anyone with this URL has your permissions. Press Ctrl-C to stop the console.")
         if ProcessInfo.processInfo.environment["SSH_CONNECTION"] != nil {
             note("To open it on your own computer: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST")
         }

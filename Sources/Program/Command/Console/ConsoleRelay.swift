@@ -21,7 +21,7 @@ final class ConsoleRelay: Responder, RequestGate {
     init(_ nodes: [APIClient]) { self.nodes = nodes }
 
     func makeGate(for client: HTTPClient) -> any RequestGate { self }
-    func reply(to fault: RequestFault) -> Reply { .error(.badRequest("it isn't HTTP/1.1, or its head is too large")) }
+    func reply(to fault: RequestFault) -> Reply { .error(.badRequest("the request isn't HTTP/1.1, or its headers are too large")) }
     func handshakeFailed(_ client: HTTPClient, _ error: TLSError) {}
 
     func admit(_ head: HTTPRequestHead) -> Admission {
@@ -33,7 +33,7 @@ final class ConsoleRelay: Responder, RequestGate {
             return .refused(
                 .error(
                     APIError(
-                        401, "no-secret", "Not authenticated", "open the whole address that selvage console printed")))
+                        401, "no-secret", "Not authenticated", "open the full URL that selvage console printed")))
         }
         return .accepted(RelayedRequest(bodyLimit: APIResponder.bodyLimit) { [self] in await pass(head, $0) })
     }

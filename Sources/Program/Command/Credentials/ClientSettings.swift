@@ -13,7 +13,7 @@ struct ClientSettings {
             let base = ServerChoice.variable("XDG_CONFIG_HOME")
                 ?? ServerChoice.variable("HOME").map({ $0 + "/.config" })
         else {
-            throw Complaint("HOME isn't set: use the variables of selvage use --help")
+            throw Complaint("HOME isn't set: use the environment variables listed in selvage use --help")
         }
         directory = base + "/selvage"
     }

@@ -10,7 +10,7 @@ import Wire
 /// `selvage remote`: named connections to clusters.
 struct RemoteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "remote", abstract: "Add, list or remove named connections to clusters.",
+        commandName: "remote", abstract: "Manage remotes, which are saved connections to clusters.",
         discussion: """
             Run the first command on a node, and the second on your computer:
 
@@ -21,17 +21,17 @@ struct RemoteCommand: AsyncParsableCommand {
 
     struct Add: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add", abstract: "Check a cluster's addresses and credentials, and store them under a name.",
+            commandName: "add", abstract: "Verify a cluster's addresses and credentials, and save them as a remote.",
             discussion: """
-                The remote becomes the default if this computer has neither a default nor a node. With a token, --server \
-                replaces the token's addresses.
+                The new remote becomes the default if no default is set and this computer has no node. If you pass a \
+                token, --server overrides the addresses in the token.
 
                     selvage remote add prod TOKEN
                     selvage remote add ci --server 192.0.2.1,192.0.2.2 --ca authorities.pem --access-key ci.key
                 """)
         @Argument(help: "A name for the remote.") var name: String
-        @Argument(help: "The output of selvage cluster keys create --token; - reads standard input.") var token: String?
-        @Flag(help: "Replace an existing remote of this name.") var replace = false
+        @Argument(help: "The token from selvage cluster keys create --token, or - for standard input.") var token: String?
+        @Flag(help: "Replace an existing remote with the same name.") var replace = false
         @OptionGroup var output: OutputOptions
         @OptionGroup var client: ClientOptions
 
@@ -114,9 +114,9 @@ struct RemoteCommand: AsyncParsableCommand {
 
     struct Remove: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "remove", abstract: "Forget a remote. Its key stays valid until selvage cluster keys delete.",
+            commandName: "remove", abstract: "Remove a remote. Its access key stays valid until you run selvage cluster keys delete.",
             discussion: "    selvage remote remove prod")
-        @Argument(help: "The remote.") var name: String
+        @Argument(help: "The remote to remove.") var name: String
         @OptionGroup var output: OutputOptions
 
         func perform() async throws {

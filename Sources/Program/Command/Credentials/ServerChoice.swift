@@ -80,7 +80,10 @@ struct ServerChoice: Codable {
             !CredentialSource.isValue(list)
         else {
             throw Complaint(
-                "--server \(list): write ADDRESS or ADDRESS:PORT, or up to \(Self.maxAddresses) of them with commas",
+                """
+                --server \(list): expected ADDRESS or ADDRESS:PORT, or up to \(Self.maxAddresses) of them separated by \
+                commas
+                """,
                 ExitStatus.usage)
         }
         return addresses
@@ -98,10 +101,10 @@ struct ServerChoice: Codable {
 
     private func tlsContext() throws -> TLSContext {
         guard let ca else {
-            throw Complaint("--server needs --ca: a file with the cluster's authorities", ExitStatus.usage)
+            throw Complaint("--server needs --ca: a file with the cluster's CA certificates", ExitStatus.usage)
         }
         if key != nil, cert == nil, accessKey == nil {
-            throw Complaint("--key belongs to --cert; a key of selvage cluster keys goes with --access-key")
+            throw Complaint("--key needs --cert; to pass an access key, use --access-key")
         }
         let authorities = Certificate.all(pem: try CredentialSource.read(ca, for: "--ca"))
         guard !authorities.isEmpty else { throw Complaint("--ca \(ca): has no certificate") }

@@ -5,17 +5,18 @@ import Client
 /// `selvage use`.
 struct UseCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "use", abstract: "Choose the remote or server for later commands, or show it.",
+        commandName: "use", abstract: "Set or show the default remote or server.",
         discussion: """
-            Options come first, then the variables SELVAGE_SERVER, SELVAGE_CA, SELVAGE_CERT, SELVAGE_KEY, SELVAGE_ACCESS_KEY and \
-            SELVAGE_REMOTE, then this choice. It is stored in ~/.config/selvage/server.json.
+            The default is stored in ~/.config/selvage/server.json. The environment variables SELVAGE_SERVER, \
+            SELVAGE_CA, SELVAGE_CERT, SELVAGE_KEY, SELVAGE_ACCESS_KEY and SELVAGE_REMOTE override it, and command-line \
+            options override both.
 
                 selvage use prod
                 selvage use --server 192.0.2.1 --ca authorities.pem --access-key ci.key
                 selvage use --local
             """)
-    @Argument(help: "A remote (selvage remote add).") var name: String?
-    @Flag(help: "Forget the choice.") var local = false
+    @Argument(help: "The remote to use by default (see selvage remote add).") var name: String?
+    @Flag(help: "Clear the default, so that commands use the local node or lab.") var local = false
     @OptionGroup var output: OutputOptions
     @OptionGroup var client: ClientOptions
 

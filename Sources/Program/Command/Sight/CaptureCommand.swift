@@ -8,17 +8,18 @@ import NIOCore
 /// `selvage capture`.
 struct CaptureCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "capture", abstract: "Write the frames that pass a port as pcapng.",
+        commandName: "capture", abstract: "Capture a port's traffic in pcapng format.",
         discussion: """
-            Any port on any host will do, also those of routers and links. ROUTER/outside stands for a router's links to all hosts.
+            You can capture on any port on any host, including router ports and links. Use ROUTER/outside to capture a \
+            router's host egress links on all hosts.
 
                 selvage capture acme/web/vm1 | tcpdump -nlr -
                 selvage capture acme/gw/web -w link.pcapng --seconds 60
             """)
-    @Argument(help: "The port.", completion: .ports) var port: String
-    @Option(name: .shortAndLong, help: "The file. Default: standard output.") var write = "-"
-    @Option(name: .shortAndLong, help: "End after so many frames.") var count: Int?
-    @Option(help: "End after this time.") var seconds: Int?
+    @Argument(help: "The port to capture on.", completion: .ports) var port: String
+    @Option(name: .shortAndLong, help: "The file to write, or - for standard output.") var write = "-"
+    @Option(name: .shortAndLong, help: "Stop after this many frames.") var count: Int?
+    @Option(help: "Stop after this many seconds.") var seconds: Int?
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
@@ -35,7 +36,7 @@ struct CaptureCommand: ReportingCommand {
         guard response.status == 200 else { throw APIClient.refusal(try await response.collect()) }
         let file = write == "-" ? STDOUT_FILENO : open(write, O_WRONLY | O_CREAT | O_TRUNC, 0o600)
         if file < 0 { throw SystemError(errno, "write \(write)") }
-        note("capturing at \(response.headers["selvage-port"] ?? port); frames beyond 20 Mbit/s are left out")
+        note("capturing at \(response.headers["selvage-port"] ?? port); frames beyond 20 Mbit/s are skipped")
         noteSilent([response.headers["selvage-silent"] ?? ""].filter { !$0.isEmpty })
         try await response.forEachChunk { chunk in
             if writeOut(Array(buffer: chunk), to: file) { return }

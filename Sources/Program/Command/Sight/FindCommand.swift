@@ -8,7 +8,8 @@ struct FindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "find", abstract: "Find objects by address, MAC, name, interface or label.",
         discussion: """
-            Leased addresses count too. A whole IP address matches exactly; other text matches any part. Exit status 3 if nothing matches.
+            The search includes DHCP leases. A complete IP address must match exactly; any other text matches as a \
+            substring. Exits with status 3 if nothing matches.
 
                 selvage find 10.0.1.11
                 selvage find tap100i0
@@ -16,7 +17,7 @@ struct FindCommand: ReportingCommand {
                 selvage find service:default/web
             """)
     @Argument(help: "The text to look for.") var text: String
-    @Option(help: "Only this tenant's objects.") var tenant: String?
+    @Option(help: "Show only this tenant's objects.") var tenant: String?
     @OptionGroup var output: OutputOptions
     @OptionGroup var client: ClientOptions
 
@@ -29,7 +30,7 @@ struct FindCommand: ReportingCommand {
         if let address = IPAddress(text) {
             rows.removeAll { row in row["addresses"]?.items.contains(.text(address)) != true }
         } else if let count = answer["count"]?.text.flatMap({ Int($0) }), count > rows.count {
-            note("\(count - rows.count) more match: give more text, or --tenant")
+            note("\(count - rows.count) more matches: narrow the search, or pass --tenant")
         }
         var columns = ["kind", "name", "addresses", "mac", "host", "interface", "state", "groups"].map { Column($0) }
         if rows.contains(where: { $0["origin"] != nil }) { columns.insert(Column("origin"), at: 2) }

@@ -95,6 +95,6 @@ extension GetCommand {
 
 extension TableAnswer {
     fileprivate func noteOmittedRows() {
-        if count > items.count { note("\(count - items.count) more were left out: use --tenant or --device") }
+        if count > items.count { note("\(count - items.count) more not shown: use --tenant or --device") }
     }
 }

@@ -9,20 +9,21 @@ import Topology
 /// `selvage history`.
 struct HistoryCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "history", abstract: "Show who changed what, latest first.",
+        commandName: "history", abstract: "Show the change history, newest first, with the author of each change.",
         discussion: """
-            Kinds are those of selvage get, and keys, certificates, tokens and nodes. -o wide shows all lines of long changes.
+            You can filter by the object kinds of selvage get, and by keys, certificates, tokens and nodes. Long \
+            changes are truncated unless you pass -o wide.
 
                 selvage history security-group acme/db
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The kind.", completion: .objectKinds) var kind: String?
-    @Argument(help: "The object, or the end of its name.", completion: .objectNames) var name: String?
-    @Option(help: "Only this tenant's objects.") var tenant: String?
-    @Flag(help: "Include what nodes and plugins did by themselves.") var all = false
-    @Option(help: "The number of changes.") var limit = 20
-    @Option(help: "Only earlier revisions.") var before: UInt64?
-    @Flag(help: "Read the node's local state.") var stale = false
+    @Argument(help: "Show only changes to objects of this kind.", completion: .objectKinds) var kind: String?
+    @Argument(help: "Show only changes to this object, specified by its name or a suffix.", completion: .objectNames) var name: String?
+    @Option(help: "Show only this tenant's objects.") var tenant: String?
+    @Flag(help: "Include automatic changes made by nodes and plugins.") var all = false
+    @Option(help: "The maximum number of changes to show.") var limit = 20
+    @Option(help: "Show only changes before this revision.") var before: UInt64?
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     private static let mostLines = 8
@@ -39,7 +40,7 @@ struct HistoryCommand: ReportingCommand {
         try output.show(changes) {
             if changes.isEmpty { note("no such changes") }
             for change in changes {
-                let trial = change.confirmSeconds.map { ", taken back after \($0) s unless confirmed" } ?? ""
+                let trial = change.confirmSeconds.map { ", rolled back after \($0) s unless confirmed" } ?? ""
                 print(
                     "revision \(change.revision)  \(change.time)  \(change.who)\(change.origin.map { " (\($0))" } ?? "")\(trial)"
                 )
@@ -54,9 +55,10 @@ struct HistoryCommand: ReportingCommand {
 /// `selvage undo`.
 struct UndoCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "undo", abstract: "Take back one change of the history.",
+        commandName: "undo", abstract: "Undo a change from the history.",
         discussion: """
-            It is refused if one of its objects was changed again. Without a revision, it asks first on a terminal.
+            Fails if any of the affected objects has been changed since. If you omit the revision in a terminal, the \
+            command shows the change and prompts for confirmation.
 
                 selvage undo
                 selvage undo 42 --dry-run
@@ -66,7 +68,7 @@ struct UndoCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
-    @Argument(help: "The change, as selvage history numbers it. Default: your latest that is not undone.") var revision:
+    @Argument(help: "The revision to undo, from selvage history. Default: your latest change that hasn't been undone.") var revision:
         UInt64?
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @OptionGroup var client: ClientOptions
@@ -93,19 +95,19 @@ struct UndoCommand: ReportingCommand {
 /// `selvage confirm`.
 struct ConfirmCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "confirm", abstract: "Keep a change that was made with --confirm.",
+        commandName: "confirm", abstract: "Confirm a change made with --confirm, so that it isn't rolled back.",
         discussion: "    selvage confirm")
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The change. Default: your latest unconfirmed one.") var revision: UInt64?
+    @Argument(help: "The revision to confirm. Default: your latest unconfirmed change.") var revision: UInt64?
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let revision =
             if let revision { revision } else {
-                try await client.latestChange("unconfirmed", or: "no change of yours waits for confirmation")
+                try await client.latestChange("unconfirmed", or: "you have no unconfirmed change")
             }
         let answer = try await client.call("POST", "/v1/history/\(revision)/confirm")
-        try output.show(Value(json: answer.body)) { print("revision \(revision) stays") }
+        try output.show(Value(json: answer.body)) { print("revision \(revision) is confirmed") }
     }
 }
 

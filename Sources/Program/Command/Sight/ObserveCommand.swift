@@ -7,9 +7,9 @@ import Wire
 /// `selvage observe`.
 struct ObserveCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "observe", abstract: "Show connections and drops on all hosts, with the rule that decided.",
+        commandName: "observe", abstract: "Show recent connections and drops on all hosts, with the matching rules.",
         discussion: """
-            Hosts keep the last five minutes. All words of the filter must fit.
+            Hosts keep traffic records for five minutes. A record is shown only if it matches every filter term.
 
                 selvage observe acme/db --dropped
                 selvage observe vm1 tcp 5432 -f
@@ -18,30 +18,36 @@ struct ObserveCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @Argument(
-        help: "Tenants, devices, ports, Kubernetes resources, addresses, networks, protocols, port numbers, hosts.")
+        help: """
+            Filter terms: tenants, devices, ports, Kubernetes resources, addresses, networks, protocols, port numbers \
+            or hosts.
+            """)
     var filter: [String] = []
-    @Option(help: "Only packets with an end in this tenant.", completion: .tenants) var tenant: String?
-    @Flag(help: "Only dropped packets.") var dropped = false
-    @Flag(name: .shortAndLong, help: "Show what comes from now on.") var follow = false
-    @Flag(help: "List pairs of ports by their bytes.") var top = false
+    @Option(help: "Show only traffic to or from this tenant.", completion: .tenants) var tenant: String?
+    @Flag(help: "Show only dropped packets.") var dropped = false
+    @Flag(name: .shortAndLong, help: "Stream new traffic as it is observed.") var follow = false
+    @Flag(help: "Show top talkers: port pairs sorted by byte count.") var top = false
     @Flag(help: "Include health checks.") var checks = false
-    @Option(help: "Only what was seen in the last so many seconds.") var seconds = 300
+    @Option(help: "How far to look back, in seconds.") var seconds = 300
     @OptionGroup var client: ClientOptions
 
     /// The time that each question of `--follow` looks back.
     private static let overlapSeconds = 3
 
-    func validate() throws { if follow, top { throw ValidationError("--top can't be followed") } }
+    func validate() throws { if follow, top { throw ValidationError("--top can't be combined with --follow") } }
 
     func perform() async throws {
         if follow { return try await followLive() }
         let answer = try await ask(top ? "top" : "list", seconds)
         try output.show(answer) {
             let none =
-                "nothing \(dropped ? "was dropped" : "was seen") in the last \(seconds) s\(filter.isEmpty ? "" : " that fits the filter")"
+                """
+                nothing \(dropped ? "was dropped" : "was seen") in the last \(seconds) \
+                s\(filter.isEmpty ? "" : " that matches the filter")
+                """
             guard top else {
                 return output.table(
-                    ["LAST", "FROM", "TO", "WHAT", "PACKETS", "HOST", "VERDICT", "BECAUSE"],
+                    ["LAST", "FROM", "TO", "SERVICE", "PACKETS", "HOST", "VERDICT", "REASON"],
                     answer.items.map(Self.cells), none: none)
             }
             let rows = answer.items.map {
@@ -53,7 +59,7 @@ struct ObserveCommand: ReportingCommand {
             }
             output.table(["FROM", "TO", "VERDICT", "PACKETS", "BYTES"], rows, none: none)
         }
-        if answer.leftOut > 0 { note("\(answer.leftOut) packets of floods were left out") }
+        if answer.leftOut > 0 { note("\(answer.leftOut) packets were omitted because of high traffic volume") }
         noteSilent(answer.silent)
     }
 
@@ -83,7 +89,7 @@ struct ObserveCommand: ReportingCommand {
                 : try news.map { String(decoding: try JSONEncoder().encode($0), as: UTF8.self) }
             guard writeOut(Array(lines.map { $0 + "\n" }.joined().utf8)) else { return }
             if case let before = last?.leftOut ?? 0, answer.leftOut > before {
-                note("at least \(answer.leftOut - before) packets of floods were left out")
+                note("at least \(answer.leftOut - before) packets were omitted because of high traffic volume")
             }
             if answer.silent != last?.silent { noteSilent(answer.silent) }
             last = answer
@@ -101,7 +107,7 @@ struct ObserveCommand: ReportingCommand {
             words(
                 what.to == what.from && what.reason != nil ? nil : what.receiver,
                 what.vipOrigin.map { "via \($0)" } ?? what.destination),
-            what.isSummary ? "a flood, summed up" : words(what.protocol, what.port?.description),
+            what.isSummary ? "flood (aggregated)" : words(what.protocol, what.port?.description),
             "x \(item.amount.packets)", what.host ?? "", what.verdict, cause ?? "",
         ]
     }

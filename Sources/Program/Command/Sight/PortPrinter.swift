@@ -14,7 +14,7 @@ extension OutputOptions {
         if !port.counts.isEmpty {
             print("")
             table(
-                ["TRAFFIC", "PACKETS", "BYTES", "BECAUSE"],
+                ["TRAFFIC", "PACKETS", "BYTES", "REASON"],
                 port.counts.map { count in
                     let words =
                         count.reason == nil

@@ -5,27 +5,28 @@ import Reachability
 /// `selvage reach`.
 struct ReachCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "reach", abstract: "List all connections that can be opened, with the rules that allow them.",
+        commandName: "reach", abstract: "List the connections that the topology allows, and the rules that allow them.",
         discussion: """
-            An end is a port, a bridge, 'group NAME', a Kubernetes resource, an address, a network, or outside. Nothing is sent. \
-            -o wide lists ports and address ranges in place of summaries.
+            A source or destination can be a port, a bridge, 'group NAME', a Kubernetes resource, an address, a \
+            network, or outside for external networks. No packets are sent. -o wide lists individual ports and address \
+            ranges instead of summaries.
 
                 selvage reach --to acme/db/sql1
                 selvage reach --from outside --tenant acme
                 selvage reach namespace:shop service:db/postgres
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The clients and the servers, in place of --from and --to.", completion: .ports) var ends:
+    @Argument(help: "The source and destination, as an alternative to --from and --to.", completion: .ports) var ends:
         [String] = []
-    @Option(help: "The clients. Default: all.", completion: .ports) var from: String?
-    @Option(help: "The servers. Default: all.", completion: .ports) var to: String?
-    @Option(help: "Only connections with an end in this tenant.", completion: .tenants) var tenant: String?
-    @Flag(help: "Read the node's local state.") var stale = false
+    @Option(help: "The source of the connections. Default: any.", completion: .ports) var from: String?
+    @Option(help: "The destination of the connections. Default: any.", completion: .ports) var to: String?
+    @Option(help: "Show only connections to or from this tenant.", completion: .tenants) var tenant: String?
+    @Flag(help: "Read the node's local state, which works without a quorum but may be out of date.") var stale = false
     @OptionGroup var client: ClientOptions
 
     func validate() throws {
         guard ends.isEmpty || ends.count == 2 && from == nil && to == nil else {
-            throw ValidationError("name both the clients and the servers, or use --from and --to")
+            throw ValidationError("specify both a source and a destination, or use --from and --to")
         }
     }
 
@@ -40,7 +41,7 @@ struct ReachCommand: ReportingCommand {
                 ]
             }
             output.table(
-                ["FROM", "TO", "MAY OPEN", "BECAUSE"], rows, none: answer.gaps.isEmpty ? "nothing" : "nothing was found"
+                ["FROM", "TO", "ALLOWED", "REASON"], rows, none: answer.gaps.isEmpty ? "nothing" : "nothing was found"
             )
             if let obstacle = answer.obstacle { print(obstacle) }
             for gap in answer.gaps { print("incomplete: \(gap)") }
@@ -54,7 +55,7 @@ extension Opening {
         func words(_ end: End, _ preposition: String) -> String {
             (most > End.briefCount ? nil : end.summary) ?? end.words(preposition, most: most)
         }
-        let details = [family.map { "by \($0)" }, sourcePort.map { "from port \($0)" }].compactMap(\.self)
+        let details = [family.map { "over \($0)" }, sourcePort.map { "from port \($0)" }].compactMap(\.self)
         return [
             words(from, "as"), words(to, "at"),
             ([services.joined(separator: ", ")] + details).joined(separator: " "),

@@ -8,7 +8,7 @@ import Topology
 /// `selvage status`.
 struct StatusCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Show whether the cluster is healthy, and each problem with what it affects.",
+        commandName: "status", abstract: "Show cluster health, including any problems and what they affect.",
         discussion: """
             Reports with the same cause are shown as one problem. -o wide lists every report, host and port binding.
 
@@ -17,7 +17,7 @@ struct StatusCommand: ReportingCommand {
             """)
 
     @OptionGroup var output: OutputOptions
-    @Flag(help: "Include all hosts in JSON and YAML too. Default: only the queried one.") var all = false
+    @Flag(help: "Include all hosts in JSON and YAML output. Default: only the queried host.") var all = false
     @Flag(help: "Exit with status 1 if any of the shown hosts has a problem.") var strict = false
     @OptionGroup var node: NodeOptions
 
@@ -73,7 +73,10 @@ struct StatusCommand: ReportingCommand {
             found.append(
                 Symptom(
                     host: host,
-                    "has no node, but ports: join it again, or move those of selvage get ports --host \(host)"))
+                    """
+                    has bound ports but no node: join it again, or move the ports listed by selvage get ports --host \
+                    \(host)
+                    """))
         }
         return found
     }
@@ -82,7 +85,7 @@ struct StatusCommand: ReportingCommand {
         if !output.isTable {
             // The JSON has no place for these.
             for host in summary.silent {
-                note("problem: \(host): its node doesn't answer: run selvage doctor on \(host)")
+                note("problem: \(host): its node isn't responding: run selvage doctor on \(host)")
             }
             for mismatch in summary.mismatches { note("problem: \(mismatch.text(.unlimited))") }
         }

@@ -53,7 +53,7 @@ struct StatusSummary {
 
     private func outage(_ effects: [[Symptom]]) -> [String] {
         guard let first = silent.first else { return [] }
-        let cause = silent.count == 1 ? "its node doesn't answer" : "their nodes don't answer"
+        let cause = silent.count == 1 ? "its node isn't responding" : "their nodes aren't responding"
         let remedy = isLab ? "selvage lab start \(first)" : "start \(first), or run selvage doctor there"
         return ["problem: \(brevity.list(silent)): \(cause): \(remedy)"]
             + (strandedPorts.isEmpty ? [] : ["  affects: \(brevity.list(strandedPorts))"])
@@ -96,7 +96,7 @@ struct StatusSummary {
     private var closedInterfaces: [String] {
         let closed = answers.flatMap { status in (status.closed ?? []).map { (status.host, $0.interface) } }
         return brevity.lines(closed, upTo: \.examples) {
-            ["\($1) is closed to the host until: selvage release \($0) \($1)"]
+            ["\($1) is isolated from the host until you run: selvage release \($0) \($1)"]
         }
     }
 }
