@@ -58,7 +58,7 @@ package struct AddressPool {
     package func interfaceAddress(_ address: IPAddress) throws -> InterfaceAddress {
         guard let network = bridge.networks.first(where: { $0.contains(address) }) else {
             let known = bridge.networks.map(\.description).joined(separator: ", ")
-            throw MachineError(.invalid, address, "is in no network of \(bridge.path)", "use one of \(known)")
+            throw MachineError(.invalid, address, "is not in any subnet of \(bridge.path)", "use one of \(known)")
         }
         if reserved.contains(address) || bridge.dhcp.flatMap(\.ranges).contains(where: { $0.contains(address) }) {
             throw MachineError(.inUse, address, "belongs to DHCP, DNS or a router of \(bridge.path)", "choose another")
@@ -85,7 +85,7 @@ package struct AddressPool {
         throw MachineError(
             .noFreeAddress, bridge.path,
             "has no free address in \(networks.map(\.description).joined(separator: ", "))",
-            "widen assign or subnet, narrow the range of dhcp, or delete ports")
+            "enlarge assign or subnet, shrink the DHCP range, or delete ports")
     }
 
     private func ranges(in network: Prefix) -> [DHCPRange] {

@@ -26,14 +26,14 @@ package struct GuestSettings: Record {
         Field("interface", \.interface, .string, "The host's interface").required(),
         Field("owner", \.owner, .optional(.name), "Owner of the port"),
         Field("uuid", \.uuid, .optional(.uuid), "UUID of the port"),
-        Field("mac", \.mac, .mac, "MAC of the machine").required(),
-        Field("mtu", \.mtu, .number(0...65_535), "MTU of the machine").required(),
-        Field("addresses", \.addresses, .list(.interfaceAddress), "Addresses of the machine").required(),
+        Field("mac", \.mac, .mac, "MAC of the workload").required(),
+        Field("mtu", \.mtu, .number(0...65_535), "MTU of the workload").required(),
+        Field("addresses", \.addresses, .list(.interfaceAddress), "Addresses of the workload").required(),
         Field("gateways", \.gateways, .list(.address), "Default gateways").required(),
-        Field("routes", \.routes, .list(.described("NETWORK via ADDRESS") { DHCPRoute($0) }), "Further routes"),
+        Field("routes", \.routes, .list(.described("NETWORK via ADDRESS") { DHCPRoute($0) }), "Additional routes"),
         Field("dns", \.nameServers, .list(.address), "Name servers"),
         Field("search", \.search, .list(.string), "Search domains"),
-        Field("outside", \.hasWayOut, .flag, "For requests with `container`: whether the bridge has a way out"),
+        Field("outside", \.hasWayOut, .flag, "For requests with `container`: whether the bridge has host egress"),
     ]
 
     package func gateway(for address: InterfaceAddress) -> IPAddress? {
@@ -106,10 +106,10 @@ extension Topology {
             let known = bridges.keys.map(\.description).sorted()
             throw MachineError(
                 .notFound, name, "there is no such bridge",
-                known.isEmpty ? "selvage apply creates bridges" : suggestion(name, Array(known.prefix(50))))
+                known.isEmpty ? "create one with selvage apply" : suggestion(name, Array(known.prefix(50))))
         }
         if bridge.manager == NeutronResource.owner {
-            throw MachineError(.invalid, name, "belongs to Neutron's API", "create a port there, and name that port")
+            throw MachineError(.invalid, name, "is managed by the Neutron API", "create a port in Neutron, and specify that port")
         }
         return bridge
     }

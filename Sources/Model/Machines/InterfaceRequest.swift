@@ -28,26 +28,26 @@ package struct InterfaceRequest: Record {
         Field("port", \.port, .optional(.string), "An existing port: `tenant/bridge/port`, or its `uuid`")
             .excludes("addresses", "mac", "security", "qos"),
         Field("uuid", \.uuid, .optional(.uuid), "The `uuid` that this port must have").needs("port"),
-        Field("migrates", \.migrates, .flag, "If that port is in use on another host, it moves with the first frame")
+        Field("migrates", \.migrates, .flag, "If the port is in use on another host, move it here when this interface sends its first frame")
             .needs("port"),
         Field("bridge", \.bridge, .optional(.string), "The bridge for a new port, as `tenant/bridge`").excludes("port"),
-        Field("name", \.name, .optional(.string), "The machine's name. The new port gets it, or a similar one"),
+        Field("name", \.name, .optional(.string), "Workload name, from which the new port's name is derived"),
         Field("owner", \.owner, .name, "Owner of the new port"),
-        Field("addresses", \.addresses, .list(.address), "Its addresses. Default: a free one of each family"),
-        Field("mac", \.mac, .optional(.mac), "Its MAC. Default: one that follows from the address"),
-        Field("security", \.security, .set(.name), "Its security groups"),
-        Field("qos", \.quality, .record(), "Its rates"),
-        Field("published", \.published, .records(), "Ports of the host that lead to the machine"),
-        Field("container", \.container, .optional(.name), "An id that all interfaces of one container have"),
-        Field("aliases", \.aliases, .aliases, "Further DNS names of the new port"),
+        Field("addresses", \.addresses, .list(.address), "IP addresses of the new port. Default: one free address per family"),
+        Field("mac", \.mac, .optional(.mac), "MAC of the new port. Default: derived from its IP address"),
+        Field("security", \.security, .set(.name), "Security groups of the new port"),
+        Field("qos", \.quality, .record(), "QoS settings of the new port"),
+        Field("published", \.published, .records(), "Host ports that are forwarded to the workload"),
+        Field("container", \.container, .optional(.name), "Container ID, shared by all interfaces of the container"),
+        Field("aliases", \.aliases, .aliases, "Additional DNS names of the new port"),
         Field(
             "defaultRoute", \.hasDefaultRoute, .flag,
-            "Whether the machine's default route may lead here. If not, a way out doesn't publish"),
+            "Whether the workload's default route may use this interface. Required to publish via host egress"),
         Field(
             "hostRoutes", \.hostRoutes, .optional(Port.hostRouteList),
-            "Attachments: networks that the host reaches through the gateway. Default: unchanged"),
+            "Host attachments: networks that the host routes via the gateway. Default: unchanged"),
         Field(
-            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds without the interface until the port is collected"
+            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds until the port is cleaned up after its interface disappears"
         ),
     ]
 
@@ -62,7 +62,7 @@ package struct InterfaceRequest: Record {
     }
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
-        if port == nil, bridge == nil { throw Mistake("names no bridge", "add bridge: tenant/bridge") }
+        if port == nil, bridge == nil { throw Mistake("specifies no bridge", "add bridge: tenant/bridge") }
     }
 }
 

@@ -9,7 +9,7 @@ extension Topology {
         let room = hosts.keys.compactMap(overlayMTU).min() ?? .max
         for bridge in bridges.values where tenants.contains(bridge.path.tenant) {
             if let mtu = (bridge.dhcp.compactMap(\.mtu) + bridge.advertised.compactMap(\.mtu)).max(), mtu > room {
-                found.append("\(bridge.path): mtu \(mtu) doesn't fit tunnels, which leave \(room)")
+                found.append("\(bridge.path): mtu \(mtu) exceeds the overlay MTU of \(room)")
             }
             found += missingDefaults(of: withOutsideDefaults(bridge))
             let networks = bridge.networks
@@ -33,7 +33,7 @@ extension Topology {
                 )
             }
             for host in Set(router.publications.flatMap(\.hosts)) where !hosts.isEmpty && hosts[host] == nil {
-                found.append("\(router.path): publishes on \(host), which is no host")
+                found.append("\(router.path): publishes on \(host), which is not a known host")
             }
         }
         found += tenants.flatMap(transitRules)
@@ -66,7 +66,10 @@ extension Topology {
         return Set(
             named.compactMap { key, networks in
                 networks.filter(Transit.contains).min().map {
-                    "\(key): \($0) matches clients of published ports whatever their address; name the clients' real networks instead"
+                    """
+                    \(key): \($0) matches clients of published ports regardless of their address; use the clients' \
+                    real networks instead
+                    """
                 }
             }
         ).sorted()
@@ -83,7 +86,7 @@ extension Topology {
             found.append("\(port.path): gets no lease, because it has no address and dhcp has no range")
         }
         if bridge.names?.resolvers.isEmpty == true {
-            found.append("\(bridge.path): dns resolves no names outside; set its forward, or outside on a router")
+            found.append("\(bridge.path): dns cannot resolve external names; set dns.forward, or set outside on a router")
         }
         return found
     }

@@ -19,8 +19,8 @@ extension TopologyEdit {
             if port.owner == KubernetesCluster.owner { try topology.checkGrants(of: port, at: place, request) }
             if port.endsWithInterface, request.keep != nil, port.binding != place {
                 throw MachineError(
-                    .inUse, port.path, "belongs to \(port.owner ?? ""), and would end with the interface",
-                    "give it a uuid, or no owner")
+                    .inUse, port.path, "belongs to \(port.owner ?? ""), and would be deleted with the interface",
+                    "give it a uuid, or remove its owner")
             }
             // Hypervisors reuse names such as vnet0.
             if topology.port(at: place)?.path != port.path { release(place) }
@@ -37,7 +37,7 @@ extension TopologyEdit {
                 else {
                     throw MachineError(
                         .inUse, port.path, "is bound to \(bound.interface) of \(bound.host)",
-                        "stop that machine, or run selvage unbind \(port.path)")
+                        "stop that workload, or run selvage unbind \(port.path)")
                 }
                 port.forgetMAC()
             }
@@ -153,14 +153,14 @@ extension Topology {
     /// A pod's port may be bound only by that pod, and within what an operator has granted its cluster.
     fileprivate func checkGrants(of port: Port, at place: HostInterface, _ request: InterfaceRequest) throws {
         guard request.uuid != nil else {
-            throw MachineError(.inUse, port.path, "belongs to a pod", "name another port")
+            throw MachineError(.inUse, port.path, "belongs to a pod", "specify another port")
         }
         let tenant = port.path.device.tenant
         guard let settings = kubernetesCluster(of: tenant)?.settings,
             settings.hosts.isEmpty || settings.hosts.contains(place.host)
         else {
             throw MachineError(
-                .invalid, place.host, "is no Kubernetes node of tenant \(tenant)",
+                .invalid, place.host, "is not a Kubernetes node of tenant \(tenant)",
                 "add it to the tenant's kubernetes.hosts")
         }
         for item in request.published.singlePorts where !settings.hostPorts.contains(where: { $0.contains(item.port) })
@@ -180,15 +180,15 @@ extension Topology {
         guard let port = found.first else {
             throw MachineError(
                 .notFound, name, "there is no such port",
-                PortPath(name) == nil ? "set uuid: \(name) on the machine's port" : "selvage get ports lists them")
+                PortPath(name) == nil ? "set uuid: \(name) on the workload's port" : "selvage get ports lists them")
         }
         if found.count > 1 {
             throw MachineError(
-                .invalid, name, "is the uuid of \(port.path) and \(found[1].path)", "give each port its own")
+                .invalid, name, "is the uuid of \(port.path) and \(found[1].path)", "give each port a unique uuid")
         }
         if port.kind == .router || port.peer != nil {
             throw MachineError(
-                .invalid, port.path, "is no port for a machine", "name a bridge's port that isn't linked")
+                .invalid, port.path, "is not a workload port", "specify a bridge port that isn't linked")
         }
         return port
     }

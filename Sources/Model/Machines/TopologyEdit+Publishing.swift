@@ -19,14 +19,14 @@ extension TopologyEdit {
                 })
         else {
             throw MachineError(
-                .invalid, host, "can't publish ports without a way to \(bridge)", PublishedPort.remedy(in: bridge))
+                .invalid, host, "can't publish ports without a route to \(bridge)", PublishedPort.remedy(in: bridge))
         }
         let ranges = wanted.joinedToRanges
         for var other in others where !siblings.contains(other.path) {
             guard let clash = other.published.joinedToRanges.first(where: { ranges.contains(where: $0.overlaps) })
             else { continue }
             if isPresent(other.interface ?? "") {
-                throw MachineError(.inUse, "\(clash) of \(host)", "leads to \(other.path)", "publish another")
+                throw MachineError(.inUse, "\(clash) of \(host)", "is already forwarded to \(other.path)", "publish another port")
             }
             other.published = []
             put(other)
@@ -48,6 +48,9 @@ extension Topology {
 extension PublishedPort {
     /// The remedy for a bridge whose machines a host can't reach.
     package static func remedy(in bridge: DevicePath) -> String {
-        "set outside: hosts on its router, or run selvage attach \(bridge) there; a podman network with publish=false leaves them to another"
+        """
+        set outside: hosts on its router, or run selvage attach \(bridge) there; to publish through another podman \
+        network, create this one with publish=false
+        """
     }
 }

@@ -35,7 +35,7 @@ extension KubernetesCluster: TenantObject, OwnableObject {
     package static let kind = ObjectKind(Self.self, code: 18, "kubernetes-cluster", layout: .tenantField, since: 14)
     package static let fields: [Field] =
         [
-            Field("kubernetes", \.settings, .record(), "The Kubernetes cluster whose pods and Services the tenant has")
+            Field("kubernetes", \.settings, .record(), "Kubernetes cluster whose pods and Services use this tenant")
                 .always().changed(by: .operatorsEnforce)
         ] + ownershipFields
 
@@ -44,7 +44,7 @@ extension KubernetesCluster: TenantObject, OwnableObject {
     package func check(in topology: Topology, _ found: inout [Problem]) {
         if path != Self(of: path.tenant).path { found.add(key, "would have no effect", remedy: "name it default") }
         if settings.kubeconfig == nil, ownership.owner == nil {
-            found.add(key, "has no kubeconfig", remedy: "name a file that all voters have")
+            found.add(key, "has no kubeconfig", remedy: "specify a file that exists on all voters")
         }
     }
 }
@@ -54,22 +54,22 @@ extension KubernetesCluster.Settings: Record {
     package static let fields: [Field] = [
         Field(
             "kubeconfig", \.kubeconfig, .optional(.checked("an absolute path") { $0.hasPrefix("/") }),
-            "File on each voter"),
+            "Path of the kubeconfig file on each voter"),
         Field("bridge", \.bridge, .name, "Bridge of the pods. Its router needs `outside: hosts`").mentioning(
             .name(kinds: ["bridge"])),
-        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that are its nodes").usually("all"),
+        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that are Kubernetes nodes").usually("all"),
         Field(
             "serviceNetworks", \.serviceNetworks, Port.hostRouteList,
-            "Networks of cluster IPs. Those hosts route them to the tenant"
+            "Service CIDRs (cluster IPs), which the Kubernetes nodes route to the tenant"
         ).required(),
-        Field("hostPorts", \.hostPorts, .set(.hostPorts), "Ports of those hosts that NodePorts and hostPorts may use"),
+        Field("hostPorts", \.hostPorts, .set(.hostPorts), "Host ports that NodePorts and hostPorts may use"),
         Field(
             "externalAddresses", \.externalAddresses, .list(.addressOrNetwork),
             "Addresses that Services may have as external IPs"),
         Field(
-            "loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Addresses that LoadBalancer Services get"),
+            "loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Address ranges to assign to LoadBalancer Services"),
         Field(
-            "retired", \.isRetired, .flag, "Deletes all that was made for the cluster, also the ports of running pods"),
+            "retired", \.isRetired, .flag, "Deletes everything created for the Kubernetes cluster, including the ports of running pods"),
     ]
 
     private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in

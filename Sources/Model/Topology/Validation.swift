@@ -77,7 +77,7 @@ extension Topology {
             }
             return deletes
                 ? Problem(
-                    problem.object, "belongs to \(owner) and stays, but \(problem.reason)", remedy: problem.remedy)
+                    problem.object, "belongs to \(owner) and is kept, but \(problem.reason)", remedy: problem.remedy)
                 : nil
         }
     }
@@ -204,7 +204,7 @@ extension Topology {
     private func check(_ port: Port, _ found: inout [Problem]) {
         if port.mac.isGroup || port.mac == .zero {
             found.add(
-                port.path, "MAC \(port.mac) is not that of one station",
+                port.path, "MAC \(port.mac) is not a valid unicast address",
                 remedy: "use an address whose first byte is even, such as \(Port.derivedMAC(for: port.path))")
         }
         let owner =
@@ -238,8 +238,8 @@ extension Topology {
         }
         if port.owner != nil, port.kind == .router || port.peer != nil {
             found.add(
-                port.path, "has an owner, but no machine",
-                remedy: "set owners only on bridges' ports that aren't linked")
+                port.path, "has an owner, but is not a workload port",
+                remedy: "set owner only on bridge ports that aren't linked")
         }
         if port.filters.egress != nil, port.kind == .router || port.peer != nil {
             found.add(
@@ -259,7 +259,7 @@ extension Topology {
         if !port.dhcpRelay.isEmpty { checkDHCPRelay(of: port, &found) }
         if port.addresses.count > Topology.addressesPerPort {
             found.add(
-                port.path, "has \(port.addresses.count) addresses, \(Topology.addressesPerPort) at most",
+                port.path, "has \(port.addresses.count) addresses, but the limit is \(Topology.addressesPerPort)",
                 remedy: "spread them over several ports")
         }
         for address in port.addresses.prefix(Topology.addressesPerPort) { checkAddress(address, port, &found) }
@@ -272,11 +272,11 @@ extension Topology {
             if others.contains(where: { $0.address == address.address }) {
                 found.add(
                     port.path, "has the address of its peer \(peer.path), \(address.address)",
-                    remedy: "give each end of the link one of its own")
+                    remedy: "give each end of the link a unique address")
             } else if !others.isEmpty, !others.contains(where: { address.network.contains($0.address) }) {
                 found.add(
-                    port.path, "\(address) and its peer's \(others[0]) are of different networks",
-                    remedy: "give both ends addresses of one network, such as 100.64.0.1/30 and 100.64.0.2/30")
+                    port.path, "\(address) and its peer's \(others[0]) are in different networks",
+                    remedy: "give both ends addresses in the same network, such as 100.64.0.1/30 and 100.64.0.2/30")
             }
         }
     }
@@ -285,14 +285,14 @@ extension Topology {
         let ip = address.address
         let network = address.network
         if ip.isMulticast || (ip.high | ip.low) == 0 || ip.v4?.isBroadcast == true {
-            found.add(port.path, "\(ip) is not the address of one station", remedy: "use a unicast address")
+            found.add(port.path, "\(ip) is not a valid host address", remedy: "use a unicast address")
         } else if ip.family == .ipv4, address.length < 31 {
             let hostMask = ~UInt32(truncatingIfNeeded: prefixMask(address.length).high >> 32)
             let host = UInt32(truncatingIfNeeded: ip.high >> 32) & hostMask
             if host == 0 || host == hostMask {
                 let what = host == 0 ? "network" : "broadcast"
                 found.add(
-                    port.path, "\(ip) is the \(what) address of \(network)", remedy: "use an address between them")
+                    port.path, "\(ip) is the \(what) address of \(network)", remedy: "use an address between the network and broadcast addresses")
             }
         }
     }
@@ -317,11 +317,11 @@ extension Topology {
                     if let address = name.address {
                         Problem(
                             station, "\(address) is already the address of \(first)",
-                            remedy: "give each machine and router port on \(bridge) an address of its own")
+                            remedy: "give each workload and router port on \(bridge) a unique address")
                     } else {
                         Problem(
-                            station, "MAC \(name.mac) is already that of \(first)",
-                            remedy: "give each station on \(bridge) a MAC of its own, or leave it out")
+                            station, "MAC \(name.mac) is already used by \(first)",
+                            remedy: "give each port on \(bridge) a unique MAC, or leave it out")
                     }
                 found.append(problem)
             }
@@ -338,8 +338,8 @@ extension Topology {
         }
         if !HostInterface.isValid(interface) {
             found.add(
-                port.path, "\"\(interface)\" cannot name a network interface",
-                remedy: "use 1 to 15 characters without space and slash")
+                port.path, "\"\(interface)\" is not a valid interface name",
+                remedy: "use 1 to 15 characters without spaces or slashes")
         }
         let holders = ports.bound(to: host, interface: interface)
         if holders.count > 1, let first = holders.min(), first != port.path {
@@ -371,8 +371,8 @@ extension Topology {
                         queue.append((peer.path.device, peer.path))
                     } else if port.path < peer.path {
                         found.add(
-                            port.path, "the link to \(peer.path) closes a loop of bridges",
-                            remedy: "remove one of the links: a frame would circle for ever")
+                            port.path, "the link to \(peer.path) creates a bridge loop",
+                            remedy: "remove one of the links: frames would loop forever")
                     }
                 }
             }

@@ -6,18 +6,18 @@ extension HealthMonitor: Record, CustomStringConvertible {
     package static let blank = HealthMonitor(.tcp)
     package static let spelling = Spelling("Monitor", manifest: .texts, short: "type")
     package static let fields: [Field] = [
-        Field("type", \.kind, .choice, "Kind of check").required(in: [.api]),
-        Field("port", \.port, .optional(.number(1...65_535)), "Port that is checked").usually("the member's"),
-        Field("path", \.path, .checked("a path such as /healthz", isPath), "HTTP: path, up to 1024 bytes")
+        Field("type", \.kind, .choice, "Health check type").required(in: [.api]),
+        Field("port", \.port, .optional(.number(1...65_535)), "Port to check").usually("the member's port"),
+        Field("path", \.path, .checked("a path such as /healthz", isPath), "HTTP: request path, up to 1024 bytes")
             .written { $1 == .api ? $0.isHTTP : $0.path != blank.path },
-        Field("host", \.host, .optional(.checked("a host name", isHostName)), "HTTP: host, and TLS server name")
+        Field("host", \.host, .optional(.checked("a host name", isHostName)), "HTTP: Host header and TLS server name")
             .usually("the member's address"),
-        Field("status", \.statuses, .list(status), "HTTP: good answers; 16 ranges at most")
+        Field("status", \.statuses, .list(status), "HTTP: status codes that count as healthy; 16 ranges at most")
             .written { $1 == .api ? $0.isHTTP : $0.statuses != blank.statuses },
         Field("delay", \.delay, seconds, "Time between checks").always(),
-        Field("timeout", \.timeout, seconds, "Time for an answer, up to `delay`").always(),
-        Field("rise", \.rise, .number(counts), "Good checks in a row that bring a member back").always(in: .api),
-        Field("fall", \.fall, .number(counts), "Failed checks in a row that take it out").always(in: .api),
+        Field("timeout", \.timeout, seconds, "Time to wait for a response, up to `delay`").always(),
+        Field("rise", \.rise, .number(counts), "Consecutive successful checks that mark a member healthy").always(in: .api),
+        Field("fall", \.fall, .number(counts), "Consecutive failed checks that mark a member unhealthy").always(in: .api),
     ]
 
     private static let status = Form.text(
@@ -34,9 +34,9 @@ extension HealthMonitor: Record, CustomStringConvertible {
 
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         if !isHTTP, let key = given["status"] != nil ? "status" : host != nil ? "host" : path != "/" ? "path" : nil {
-            throw Mistake("a check by \(kind) has no \(key)", "leave it out, or use type: http", at: key)
+            throw Mistake("\(kind) health checks don't support \(key)", "leave it out, or use type: http", at: key)
         }
-        if !hasPort, port != nil { throw Mistake("a check by ping has no port", "leave it out", at: "port") }
+        if !hasPort, port != nil { throw Mistake("ping health checks don't support port", "leave it out", at: "port") }
         // The default of one time gives way to the other.
         if given["timeout"] == nil {
             timeout = min(timeout, delay)

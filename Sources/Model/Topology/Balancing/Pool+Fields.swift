@@ -37,18 +37,18 @@ extension Pool: TenantObject, OwnableObject {
     package static let columns = [Column("algorithm"), Column("persistence"), Column(counting: "members")]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("algorithm", \.algorithm, .choice, "Choice of a member for a new connection").always(),
+        Field("algorithm", \.algorithm, .choice, "Algorithm that selects a member for each new connection").always(),
         Field(
             "persistence", \.persistence, .optional(.seconds(1...longestPersistence)),
-            "Seconds that a client returns to its member"
+            "Session persistence: seconds for which a client keeps using the same member"
         )
         .planned { [("persistence", $0.persistence.map { "\($0) s" } ?? "")] },
-        Field("locality", \.locality, .choice, "Whether connections go to members on the host where they enter").since(
+        Field("locality", \.locality, .choice, "Whether connections go to members on the ingress host").since(
             11),
         Field("monitor", \.monitor, .optional(.record()), "Health checks").planned {
             [("monitor", $0.monitor?.description ?? "")]
         },
-        Field("members", \.members, .records(), "The servers; 1024 at most").always(in: .api).keepingItems()
+        Field("members", \.members, .records(), "Backend servers; 1024 at most").always(in: .api).keepingItems()
             .labeled("member").planned { $0.members.map { ("member \($0.name)", $0.plannedSettings) } },
     ]
 
@@ -82,22 +82,22 @@ extension PoolMember: Record {
         return spelling
     }()
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "The server's address. The API shows 0.0.0.0 with the next three")
+        Field("address", \.address, .address, "IP address of the member. The API shows 0.0.0.0 if `workload`, `alias` or `group` is set")
             .usually("none").always(in: .api).identifyingItem(),
-        Field("workload", \.workload, .optional(.workload), "Or a port, with its configured or leased addresses")
+        Field("workload", \.workload, .optional(.workload), "Instead of `address`: a workload port, with its configured or leased addresses")
             .since(11).mentioning(.path).identifyingItem(),
-        Field("alias", \.alias, .optional(.name), "Or all ports with this name or alias").excludes(
+        Field("alias", \.alias, .optional(.name), "Instead of `address`: all ports with this name or alias").excludes(
             "workload"
         ).since(11).identifyingItem(),
-        Field("group", \.group, .optional(.name), "Or all ports in this security group").excludes(
+        Field("group", \.group, .optional(.name), "Instead of `address`: all ports in this security group").excludes(
             "workload", "alias"
         ).since(11).mentioning(.name(kinds: ["security-group"])).identifyingItem(),
-        Field("port", \.port, .optional(.number(1...65_535)), "Its port").usually("the port that the client used")
+        Field("port", \.port, .optional(.number(1...65_535)), "Port that the member listens on").usually("the port that the client used")
             .identifyingItem(),
-        Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Share of new connections").always(in: .api),
-        Field("state", \.state, .choice, "`drain`: only clients that return. `down`: nothing new").always(in: .api),
-        Field("host", \.host, .optional(.name), "Its host, for `locality`").usually("that of its port").since(14),
-        Field("leaving", \.isLeaving, .flag, "It serves, but doesn't count for a VIP's `announce` and `healthPort`")
+        Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Relative share of new connections").always(in: .api),
+        Field("state", \.state, .choice, "`drain`: new connections only from persistent clients. `down`: no new connections").always(in: .api),
+        Field("host", \.host, .optional(.name), "Host of the member, for `locality`").usually("the host of its port").since(14),
+        Field("leaving", \.isLeaving, .flag, "The member still serves traffic, but doesn't count for a VIP's `announce` and `healthPort`")
             .since(14),
     ]
 
@@ -105,7 +105,7 @@ extension PoolMember: Record {
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         if given["address"] == nil, selector == nil {
-            throw Mistake("names no server", "add address, workload, alias or group")
+            throw Mistake("specifies no server", "add address, workload, alias or group")
         }
         if let selector, address != .blank {
             throw Mistake("has both an address and \(selector)", "write one member for each")
@@ -117,11 +117,11 @@ extension VirtualAddress: Record {
     package static let blank = VirtualAddress(id: "", .blank, ports: [], pool: "")
     package static let spelling = Spelling("VirtualAddress")
     package static let fields: [Field] = [
-        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
+        Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
         Field("address", \.address, .address, "Address that clients use").required(),
         Field("protocol", \.ipProtocol, protocols, "IP protocol").always(),
-        Field("port", \.ports, .set(.portRange).nonEmpty, "Their ports; 64 ranges at most").inAPI("ports").required(),
-        Field("pool", \.pool, .name, "Pool of the tenant").required().mentioning(.name(kinds: ["pool"])),
+        Field("port", \.ports, .set(.portRange).nonEmpty, "Ports that clients connect to; 64 ranges at most").inAPI("ports").required(),
+        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(.name(kinds: ["pool"])),
     ]
 
     private static let protocols = Form.ipProtocol.showing(

@@ -7,7 +7,7 @@ extension Topology {
         let name = "pool \(pool.path)"
         if pool.members.count > Pool.membersPerPool {
             found.add(
-                name, "has \(pool.members.count) members, \(Pool.membersPerPool) at most",
+                name, "has \(pool.members.count) members, but the limit is \(Pool.membersPerPool)",
                 remedy: "spread them over several pools")
         }
         if let seconds = pool.persistence, seconds < 1 || seconds > Pool.longestPersistence {
@@ -19,17 +19,17 @@ extension Topology {
         for member in pool.members {
             let own = "\(name) member \(member.name)"
             if !seen.insert(member.name).inserted {
-                found.add(own, "is there twice", remedy: "give it a larger weight instead")
+                found.add(own, "appears twice", remedy: "give it a larger weight instead")
             }
             if let group = member.group, securityGroups[DevicePath(tenant: pool.path.tenant, name: group)] == nil {
                 found.add(
                     own, "security group \(group) does not exist",
-                    remedy: "add it to tenant \(pool.path.tenant), or name another")
+                    remedy: "add it to tenant \(pool.path.tenant), or specify another")
             }
             if member.selector == nil, !isHost(member.address) {
                 found.add(
-                    own, "\(member.address) isn't a valid machine address",
-                    remedy: "name addresses that machines can have")
+                    own, "\(member.address) isn't a valid host address",
+                    remedy: "use a unicast address")
             }
             if member.port == 0 {
                 found.add(own, "port 0 isn't valid", remedy: "use 1 to 65535, or leave it out")
@@ -47,7 +47,7 @@ extension Topology {
         {
             found.add(
                 name, "delay is \(monitor.delay) ms and timeout \(monitor.timeout) ms",
-                remedy: "use 0.1 to 3600 seconds, and no timeout that is longer than the delay")
+                remedy: "use 0.1 to 3600 seconds, with a timeout no longer than the delay")
         }
         if !HealthMonitor.counts.contains(monitor.rise) || !HealthMonitor.counts.contains(monitor.fall) {
             found.add(
@@ -59,12 +59,12 @@ extension Topology {
         {
             found.add(
                 name, "has an invalid request",
-                remedy: "use a path such as /healthz, a host name, and up to 16 ranges of statuses")
+                remedy: "use a path such as /healthz, a host name, and up to 16 status code ranges")
         }
         if monitor.hasPort, monitor.port == nil, let member = pool.members.first(where: { $0.port == nil }) {
             found.add(
-                name, "does not know which port of member \(member.name) to ask",
-                remedy: "set the monitor's port, or the member's")
+                name, "has no port to check for member \(member.name)",
+                remedy: "set port on the health check or on the member")
         }
     }
 
@@ -84,7 +84,7 @@ extension Topology {
         let list = router.translation.virtual
         if list.count > VirtualAddress.perRouter {
             found.add(
-                router.path, "has \(list.count) virtual addresses, \(VirtualAddress.perRouter) at most",
+                router.path, "has \(list.count) VIPs, but the limit is \(VirtualAddress.perRouter)",
                 remedy: "spread them over several routers")
         }
         let floating = Set(router.translation.floating.map(\.address))
@@ -93,39 +93,39 @@ extension Topology {
         let rivals = Self.firstRivals(in: list)
         var loops: [String: PoolMember?] = [:]
         for (place, virtual) in list.enumerated() {
-            let name = "\(router.path) virtual address \(virtual.id)"
+            let name = "\(router.path) VIP \(virtual.id)"
             func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if !ids.insert(virtual.id).inserted {
-                problem("is there twice", "give each virtual address of a router an id of its own")
+                problem("appears twice", "give each VIP of the router a unique id")
             }
             if !isHost(virtual.address) {
-                problem("\(virtual.address) isn't a valid machine address", "name an address that machines can have")
+                problem("\(virtual.address) isn't a valid host address", "use a unicast address")
             }
             if floating.contains(virtual.address) {
-                problem("\(virtual.address) is a floating address of the router", "use another for one of them")
+                problem("\(virtual.address) is a floating IP of the router", "use different addresses for the VIP and the floating IP")
             }
             if ![IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(virtual.ipProtocol) {
                 problem("\(IPProtocol.name(of: virtual.ipProtocol)) has no ports", "use tcp, udp or sctp")
             }
             if virtual.ports.isEmpty || virtual.ports.count > VirtualAddress.rangesPerAddress {
                 problem(
-                    "has \(virtual.ports.count) ranges of ports",
+                    "has \(virtual.ports.count) port ranges",
                     "use 1 to \(VirtualAddress.rangesPerAddress)")
             }
             for range in virtual.ports.sorted() {
                 if range.first > range.last {
                     problem("range \(range) ends before it begins", "write \(range.last)-\(range.first)")
                 } else if range.first == 0 {
-                    problem("port 0 isn't valid", "begin at 1")
+                    problem("port 0 isn't valid", "use 1 to 65535")
                 }
             }
             if rivals[place] < place {
-                problem("is asked by the same port as \(list[rivals[place]].id)", "give each port to one of them")
+                problem("uses the same address and port as \(list[rivals[place]].id)", "use each port in only one VIP")
             }
             guard let pool = pools[DevicePath(tenant: router.path.tenant, name: virtual.pool)] else {
                 problem(
                     "pool \(virtual.pool) does not exist",
-                    "add the pool to tenant \(router.path.tenant), or name another")
+                    "add the pool to tenant \(router.path.tenant), or specify another")
                 continue
             }
             if loops[virtual.pool] == nil {
@@ -133,8 +133,8 @@ extension Topology {
             }
             if case let member?? = loops[virtual.pool] {
                 problem(
-                    "member \(member.name) of pool \(virtual.pool) is a virtual address itself",
-                    "name the servers behind it")
+                    "member \(member.name) of pool \(virtual.pool) is a VIP itself",
+                    "list its backend servers instead")
             }
         }
     }

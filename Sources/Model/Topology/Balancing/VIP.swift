@@ -50,29 +50,29 @@ extension VIP: TenantObject, OwnableObject {
     ]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("router", \.router, .name, "Router that forwards it").required().naming("router"),
+        Field("router", \.router, .name, "Router that serves the VIP").required().naming("router"),
         Field(
             "address", \.addresses, .list(.address).nonEmpty,
-            "Up to 32. With `publish`, 0.0.0.0 and :: are the hosts' own addresses"
+            "IP addresses; 32 at most. With `publish`, 0.0.0.0 and :: mean the hosts' own addresses"
         )
         .inAPI("addresses").required(),
         Field("protocol", \.transport, .choice, "IP protocol").always(),
         Field("port", \.port, .number(1...65_535), "Port that clients use").required(),
-        Field("pool", \.pool, .name, "Pool of the tenant").required().mentioning(.name(kinds: ["pool"])),
+        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(.name(kinds: ["pool"])),
         Field("clients", \.clients, .list(.addressOrNetwork).nonEmpty, "Networks that may connect; 256 at most")
             .usually("all"),
-        Field("publish", \.isPublished, .flag, "Hosts accept it from their own networks").changed(by: .operatorsSet),
-        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that publish it").usually("all").needs("publish"),
+        Field("publish", \.isPublished, .flag, "Hosts accept traffic for the VIP from their physical networks").changed(by: .operatorsSet),
+        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts to publish on").usually("all").needs("publish"),
         Field("externalPool", \.externalPool, .optional(.name), "Pool for clients outside the publishing host")
             .usually("`pool`").needs("publish").mentioning(.name(kinds: ["pool"])),
-        Field("announce", \.isAnnounced, .flag, "Hosts attract its traffic, on their LAN or by the router's `hostBgp`")
+        Field("announce", \.isAnnounced, .flag, "Hosts advertise the VIP on their LAN, or over BGP if the router has `hostBgp`")
             .needs("publish").changed(by: .operatorsSet),
         Field(
             "healthPort", \.healthPort, .optional(.number(1...65_535)),
             "HTTP port at which each host reports whether it has members"
         )
         .needs("publish").changed(by: .operatorsSet),
-        Field("entryPort", \.entryPort, .number(0...65_535), "Its port between hosts and router. Not read").only(
+        Field("entryPort", \.entryPort, .number(0...65_535), "Internal port between the hosts and the router. Read-only").only(
             in: .api
         ).written { vip, _ in vip.isPublished },
     ]
@@ -91,7 +91,7 @@ extension VIP: TenantObject, OwnableObject {
             (old?.addresses, old?.transport, old?.port, old?.hosts, old?.router) == (
                 addresses, transport, port, hosts, router
             )
-        return isPublished && !(isSame && old?.clients == clients) ? "what hosts publish" : nil
+        return isPublished && !(isSame && old?.clients == clients) ? "published VIPs" : nil
     }
 }
 
@@ -102,8 +102,8 @@ package struct HostBGP: Record {
 
     package static let blank = HostBGP()
     package static let fields: [Field] = [
-        Field("as", \.system, .system, "The hosts' autonomous system").required(),
-        Field("peers", \.peers, .records().nonEmpty, "Routers next to the hosts; 64 at most").labeled("peer")
+        Field("as", \.system, .system, "AS number of the hosts").required(),
+        Field("peers", \.peers, .records().nonEmpty, "Directly connected BGP peers of the hosts; 64 at most").labeled("peer")
             .required(),
     ]
 

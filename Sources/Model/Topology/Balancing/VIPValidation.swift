@@ -29,7 +29,7 @@ extension Topology {
             } else if let network = networks.filter({ $0.contains(address) }).min() {
                 problem(
                     "\(address) is in the router's own network \(network)",
-                    "use another address, or the router's vips list, which answers ARP")
+                    "use another address, or the router's vips list, whose addresses reply to ARP")
             }
         }
         if let rival = vips.rival(of: vip) {
@@ -46,10 +46,10 @@ extension Topology {
             problem("the cluster has more than \(VIP.maxPublished) published VIPs", "delete some")
         }
         if vip.transport == .udp, vip.port == VXLAN.port {
-            problem("udp port \(VXLAN.port) is for the hosts' tunnels", "publish another")
+            problem("udp port \(VXLAN.port) is reserved for the hosts' tunnels", "publish another port")
         }
         if outsideRouters.contains(where: { $0.publications.contains(where: vip.collides) }) {
-            problem("a router publishes \(vip.transport) port \(vip.port) already", "use another port, or other hosts")
+            problem("a router already publishes \(vip.transport) port \(vip.port)", "use another port, or other hosts")
         }
     }
 

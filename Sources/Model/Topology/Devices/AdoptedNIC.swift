@@ -11,12 +11,12 @@ package struct AdoptedNIC: Record {
 
     package static let blank = AdoptedNIC()
     package static let fields: [Field] = [
-        Field("id", \.id, .line, "The hypervisor's identity of the NIC").required(),
+        Field("id", \.id, .line, "The hypervisor's ID for the NIC").required(),
         Field("name", \.name, .optional(.name), "The guest's name"),
-        Field("host", \.host, .name, "The host whose hypervisor has the guest").required(),
+        Field("host", \.host, .name, "Host whose hypervisor manages the guest").required(),
         Field("interface", \.interface, .optional(.line), "The hypervisor's interface while the guest runs"),
         Field(
             "deletedAt", \.deletedAt, .optional(.number(0...UInt32.max)),
-            "Unix time since which no hypervisor has the NIC"),
+            "Unix time when the NIC disappeared from all hypervisors"),
     ]
 }

@@ -25,11 +25,11 @@ extension Host: OperatorObject {
             .planned { [("address", $0.value(.api)["tunnelAddresses"]?.words(members: ", ") ?? "")] },
         Field("address", \.tunnelAddresses["default"], .optional(address), "Tunnel address in the zone `default`")
             .only(in: .manifest).written { host, _ in host.hasOnlyDefaultZone }.unplanned(),
-        Field("rate", \.rate, .optional(.rate), "Speed of its interface to other hosts; guarantees need it"),
+        Field("rate", \.rate, .optional(.rate), "Link speed of the host's underlay interface. Required for bandwidth guarantees"),
         Field(
             "dnsNames", \.dnsNames,
-            Form<[String]>.list(.domain).refusing("has more than 8 names", "name fewer") { $0.items.count > 8 },
-            "Further names in the certificate of its API; 8 at most"
+            Form<[String]>.list(.domain).refusing("has more than 8 names", "remove some") { $0.items.count > 8 },
+            "Additional DNS names in the host's API certificate; 8 at most"
         ).since(9),
     ]
 

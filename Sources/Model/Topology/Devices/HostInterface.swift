@@ -9,8 +9,8 @@ package struct HostInterface: Record {
 
     package static let blank = HostInterface(host: "", interface: "")
     package static let fields: [Field] = [
-        Field("host", \.host, .name, "The host").required(),
-        Field("interface", \.interface, .checked("the name of an interface", isValid), "Its interface").required(),
+        Field("host", \.host, .name, "Host name").required(),
+        Field("interface", \.interface, .checked("the name of an interface", isValid), "Interface name on that host").required(),
     ]
 
     package init(host: String, interface: String) { (self.host, self.interface) = (host, interface) }
@@ -64,13 +64,13 @@ extension Topology {
         var taken: [HostInterface] = []
         for path in ports.moving.sorted() {
             guard let port = ports[path], let next = port.next else { continue }
-            let (waits, remedy) = ("waits at \(next.interface) of \(next.host)", "selvage bind binds it at once")
+            let (waits, remedy) = ("has a pending binding to \(next.interface) of \(next.host)", "use selvage bind to bind it immediately")
             if port.kind == .router || port.vxlan != nil || port.segment != nil {
-                found.add(path, "\(waits), but has no machine", remedy: remedy)
+                found.add(path, "\(waits), but is not a workload port", remedy: remedy)
             } else if hosts[next.host] == nil {
                 found.add(path, "host \(next.host) does not exist", remedy: "selvage get hosts lists them")
             } else if taken.contains(next) || !ports.bound(to: next.host, interface: next.interface).isEmpty {
-                found.add(path, "\(waits), which another port has too", remedy: "an interface belongs to one port")
+                found.add(path, "\(waits), which another port also uses", remedy: "an interface belongs to one port")
             }
             taken.append(next)
         }

@@ -16,7 +16,7 @@ package struct Link: Record {
     package static let spelling = Spelling(short: "bridge")
     package static let fields: [Field] = [
         Field("bridge", \.bridge, .optional(device), "The bridge at the other end"),
-        Field("vlan", \.vlan, .number(0...4094), "VLAN of the bridge; between bridges, of this one"),
+        Field("vlan", \.vlan, .number(0...4094), "VLAN on the bridge. For a link between bridges, the VLAN on this bridge"),
         Field("name", \.name, .optional(.name), "Name of this device's port").usually("the other device's name"),
         Field("router", \.router, .optional(device), "Routers: the router at the other end").excludes("bridge").needs(
             "peer"
@@ -42,7 +42,7 @@ package struct Link: Record {
             form.keys[mac].help = "Routers: MAC of this router's port"
         }
         if let address = form.keys.firstIndex(where: { $0.name == "address" }) {
-            form.keys[address].usual = "the first of each `subnet`"
+            form.keys[address].usual = "the first address of each `subnet`"
             form.keys[address].help = "Routers: addresses of this router's port; 64 at most"
         }
         return form
@@ -97,7 +97,7 @@ package struct Link: Record {
     /// The near and the far port.
     private func ports(of device: DevicePath, in topology: Topology) throws(Mistake) -> [Port] {
         guard let target = bridge ?? router else {
-            throw Mistake("leads nowhere", "write bridge: NAME" + (isOfRouter ? ", or router: NAME" : ""))
+            throw Mistake("has no target", "write bridge: NAME" + (isOfRouter ? ", or router: NAME" : ""))
         }
         let (kind, other) = (
             bridge == nil ? Router.kind : Bridge.kind,
@@ -118,7 +118,7 @@ package struct Link: Record {
         let farName = Link.portName(on: other, to: device) + (name.map { "-" + $0 } ?? "")
         var far = Port(path: PortPath(device: other, name: farName), kind: bridge == nil ? .router : .bridge)
         if near.isMonitor || far.isMonitor {
-            throw Mistake("has the name of the cluster's port for health checks", "choose another name")
+            throw Mistake("has a name that is reserved for the health check port", "choose another name")
         }
         (near.attachment, far.attachment) = (.peer(far.path), .peer(near.path))
         if !isOfRouter {

@@ -12,29 +12,29 @@ extension Port: OwnableObject {
         Column("mac"), Column("tunnelKey", title: "TUNNEL KEY"),
     ]
     package static let fields: [Field] = [
-        Field("kind", .choice, "Kind of its device", get: \.kind)
+        Field("kind", .choice, "Kind of device that the port belongs to", get: \.kind)
             .only(in: .api).always().usually(""),
         Field("enabled", .flag, "A disabled port drops everything", get: \.isEnabled, set: { $0.isEnabled = $1 })
             .always(in: .api),
-        Field("mac", .mac, "MAC of the machine, or of the router's port", get: \.mac, set: { $0.mac = $1 })
+        Field("mac", .mac, "MAC of the workload, or of the router's port", get: \.mac, set: { $0.mac = $1 })
             .usually("learned; generated for routers")
             .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }
             .unsummarized(),
-        Field("macSource", .choice, "Source of `mac`, which is read only if it is configured", get: \.macOrigin)
+        Field("macSource", .choice, "Origin of `mac`. In requests, `mac` is ignored unless this is `configured`", get: \.macOrigin)
             .only(in: .api).usually("configured")
             .written { port, _ in port.isOfBridge && port.peer == nil },
         Field(
-            "address", .list(.portAddress), "Of the machine or the router's port; 64 at most", get: \.addresses,
+            "address", .list(.portAddress), "IP addresses of the workload or router port; 64 at most", get: \.addresses,
             set: { $0.addresses = $1 }
         )
         .inAPI("addresses").always(in: .api),
         Field(
-            "granted", .list(.addressOrNetwork), "Routers: addresses beyond this port that the tenant may use for NAT",
+            "granted", .list(.addressOrNetwork), "Routers: external addresses that the tenant may use for NAT on this port",
             get: \.granted, set: { $0.granted = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).since(5),
         Field(
-            "vlan", .number(0...4094), "Bridges: VLAN of the machine; 0 is the untagged network",
+            "vlan", .number(0...4094), "Bridges: VLAN of the workload; 0 is the untagged network",
             get: \.vlan.accessVLAN, set: { $0.vlan.accessVLAN = $1 }
         )
         .only(if: \.isOfBridge)
@@ -48,30 +48,30 @@ extension Port: OwnableObject {
             "trunk", .optional(.record()), "VLANs of tagged frames", get: \.vlan.asTrunk, set: { $0.vlan.asTrunk = $1 }
         )
         .only(in: .api).excludes("vlan"),
-        Field("host", .optional(.name).showing(schema: .string()), "Host that it is bound to", get: \.host)
+        Field("host", .optional(.name).showing(schema: .string()), "Host that the port is bound to", get: \.host)
             .changed(by: .operatorsSet),
-        Field("interface", .optional(.string), "Interface of that host. In manifests, `none` unbinds", get: \.interface)
+        Field("interface", .optional(.string), "Host interface that the port is bound to. In manifests, `none` unbinds the port", get: \.interface)
             .changed(by: .operatorsSet)
             .written { port, _ in port.interface != nil && port.interface != port.impliedInterface },
-        Field("peer", .optional(.port), "Other end of a link, which has to name this port too", get: \.peer).mentioning(
+        Field("peer", .optional(.port), "Port at the other end of the link. Its `peer` must be this port", get: \.peer).mentioning(
             .path),
         Field(
-            "inbound", .optional(.name), "Chain for packets into the device", get: \.filters.inbound,
+            "inbound", .optional(.name), "Rule chain for packets that enter the device through this port", get: \.filters.inbound,
             set: { $0.filters.inbound = $1 }
         )
         .naming("chain"),
         Field(
-            "outbound", .optional(.name), "Chain for packets out of the device", get: \.filters.outbound,
+            "outbound", .optional(.name), "Rule chain for packets that leave the device through this port", get: \.filters.outbound,
             set: { $0.filters.outbound = $1 }
         )
         .naming("chain"),
         Field(
-            "egress", .optional(.name), "Bridges: chain for the workload's requests, after all NAT",
+            "egress", .optional(.name), "Bridges: rule chain for connections from the workload, applied after all NAT",
             get: \.filters.egress,
             set: { $0.filters.egress = $1 }
         )
         .only(if: \.isOfBridge).naming("chain").since(14),
-        Field("groups", .set(.name), "Port groups", get: \.groups, set: { $0.groups = $1 })
+        Field("groups", .set(.name), "Port groups that the port belongs to", get: \.groups, set: { $0.groups = $1 })
             .naming("port-group"),
         Field(
             "security", .set(.name).protecting(unless: "security: []"), "Bridges: security groups; 8 at most",
@@ -79,28 +79,28 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).naming("security-group"),
         Field(
-            "allowed", .set(AllowedAddress.form), "Bridges: further sources of the machine; 64 at most",
+            "allowed", .set(AllowedAddress.form), "Bridges: additional source addresses that port security allows; 64 at most",
             get: \.allowed, set: { $0.allowed = $1 }
         )
         .only(if: \.isOfBridge)
         .planned { [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))] },
-        Field("qos", .record(), "Bridges: rates and marks", get: \.quality, set: { $0.quality = $1 })
+        Field("qos", .record(), "Bridges: rate limits, bandwidth guarantee and DSCP marking", get: \.quality, set: { $0.quality = $1 })
             .only(if: \.isOfBridge).changed(by: .operators),
         Field(
-            "segment", .optional(.name), "Bridges: network outside that several ports lead to", get: \.segmentName,
+            "segment", .optional(.name), "Bridges: Ethernet segment, shared by redundant ports to the same external network", get: \.segmentName,
             set: { $0.segmentName = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators)
         .planned { [("segment", $0.segment.map { "\($0.name), preference \($0.preference)" } ?? "")] },
         Field(
-            "preference", .number(0...65_535), "Segments: the working port with the highest carries",
+            "preference", .number(0...65_535), "Segments: the healthy port with the highest preference is active",
             get: \.preference, set: { $0.preference = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
-        Field("vxlan", .optional(.record()), "VXLAN end points outside", get: \.vxlan, set: { $0.vxlan = $1 })
+        Field("vxlan", .optional(.record()), "Connects the port to external VXLAN tunnel endpoints (VTEPs)", get: \.vxlan, set: { $0.vxlan = $1 })
             .changed(by: .operators),
         Field(
-            "services", .records(), "Bridges: services that the machine's traffic passes; 4 at most", get: \.services,
+            "services", .records(), "Bridges: service chain for the workload's traffic; 4 service functions at most", get: \.services,
             set: { $0.services = $1 }
         )
         .only(if: \.isOfBridge)
@@ -113,7 +113,7 @@ extension Port: OwnableObject {
         .written { $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty }
         .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
         Field(
-            "snippet", .optional(.string), "Routers: more configuration for the daemon, up to 64 KB",
+            "snippet", .optional(.string), "Routers: additional configuration for the routing daemon, up to 64 KB",
             get: \.bgp.snippet, set: { $0.bgp.snippet = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
@@ -126,39 +126,39 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfRouter).since(4),
         Field(
-            "owner", .optional(.name), "Program that manages it. Stays until set to `none`", get: \.owner,
+            "owner", .optional(.name), "Program that manages the object. Kept until set to `none`", get: \.owner,
             set: { $0.owner = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "uuid", .optional(.uuid), "Bridges: `interfaceid` by which libvirt names the port", get: \.uuid,
+            "uuid", .optional(.uuid), "Bridges: the `interfaceid` that identifies the port in libvirt", get: \.uuid,
             set: { $0.uuid = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).since(4),
         Field(
-            "next", .optional(.record()), "Interface of another host that takes over with its first frame",
+            "next", .optional(.record()), "Live migration: interface on another host that takes over when it sends its first frame",
             get: \.next, set: { $0.next = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "keep", .optional(.seconds(0...86_400)), "Seconds without its interface until the port is collected",
+            "keep", .optional(.seconds(0...86_400)), "Seconds until the port is cleaned up after its interface disappears",
             get: \.keep, set: { $0.keep = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "published", .records(), "Ports of its host that lead to the machine", get: \.published,
+            "published", .records(), "Host ports that are forwarded to the workload", get: \.published,
             set: { $0.published = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "container", .optional(.name), "Id that all ports of one container have", get: \.container,
+            "container", .optional(.name), "Container ID, shared by all ports of the container", get: \.container,
             set: { $0.container = $1 }
         )
         .changed(by: .operatorsSet).only(in: .api).since(6),
-        Field("aliases", .aliases, "Bridges: further DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 })
+        Field("aliases", .aliases, "Bridges: additional DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 })
             .only(if: \.isOfBridge).since(6),
         Field(
-            "card", .optional(.card), "Bridges: interface that the port shares with `host`", get: \.card,
+            "card", .optional(.card), "Bridges: NIC that the port shares with `host`", get: \.card,
             set: { $0.card = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).excludes("vxlan", "peer").since(6),
@@ -168,7 +168,7 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).usually("the port's name").since(6),
         Field(
-            "sshKeys", Metadata.keys, "Bridges: public keys for cloud-init, besides the bridge's",
+            "sshKeys", Metadata.keys, "Bridges: SSH public keys for cloud-init, in addition to the bridge's keys",
             get: \.metadata.sshKeys, set: { $0.metadata.sshKeys = $1 }
         )
         .only(if: \.isOfBridge).since(6),
@@ -178,32 +178,32 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field(
-            "labels", labelMap, "Bridges: notes that `selvage find` searches; 16 at most", get: \.userLabels,
+            "labels", labelMap, "Bridges: key-value labels that `selvage find` searches; 16 at most", get: \.userLabels,
             set: { $0.userLabels = $1 }
         )
         .only(if: \.isOfBridge).since(12),
         Field(
             "originalName", .optional(.checked("bridge/port", isLocalPort)),
-            "Name before the first rename. Stays if left out", get: \.originalName, set: { $0.originalName = $1 }
+            "Name of the port before its first rename. Unchanged if omitted", get: \.originalName, set: { $0.originalName = $1 }
         )
         .only(in: .api).since(12),
         Field(
-            "guest", .optional(.record()), "The NIC on a `hostBridge` that it belongs to. Stays if left out",
+            "guest", .optional(.record()), "Guest NIC on a `hostBridge` that the port belongs to. Unchanged if omitted",
             get: \.guest, set: { $0.guest = $1 }
         )
         .changed(by: .operatorsEnforce).only(in: .api).since(12),
         Field(
-            "hostRoutes", hostRouteList, "Attachments: networks that the host reaches through the gateway; 16 at most",
+            "hostRoutes", hostRouteList, "Host attachments: networks that the host routes via the gateway; 16 at most",
             get: \.hostRoutes, set: { $0.hostRoutes = $1 }
         )
         .changed(by: .operators).only(in: .api).since(13),
         originField,
-        Field("tunnelKey", .number(0...0xff_ffff), "Key in tunnels. Not read", get: \.tunnelKey)
+        Field("tunnelKey", .number(0...0xff_ffff), "Tunnel key of the port. Read-only", get: \.tunnelKey)
             .only(in: .api).always(),
     ]
 
     package static let hostRouteList = Form<[Prefix]>.list(.addressOrNetwork).refusing(
-        "has more than 16 networks", "use fewer, wider ones"
+        "has more than 16 networks", "use fewer, larger networks"
     ) { $0.items.count > 16 }
 
     private static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
@@ -251,19 +251,19 @@ extension Port: OwnableObject {
     }
 
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
-        if isMonitor { throw Mistake("is the name of the cluster's port for health checks", "choose another") }
+        if isMonitor { throw Mistake("is a name reserved for the health check port", "choose another") }
         if isOfRouter, given["vlan"] != nil || given["trunk"] != nil {
-            throw Mistake("a router's port has no VLANs", "set them on the bridge's port")
+            throw Mistake("router ports don't support VLANs", "set them on the bridge's port")
         }
-        if isOfRouter, uuid != nil { throw Mistake("a router's port has no uuid", "set it on a machine's port") }
+        if isOfRouter, uuid != nil { throw Mistake("router ports don't support uuid", "set it on a workload port") }
         if isOfRouter, card != nil || !aliases.isEmpty || !metadata.isEmpty {
-            throw Mistake("a router's port has no card, aliases or metadata", "set them on a bridge's port")
+            throw Mistake("router ports don't support a shared NIC, aliases or metadata", "set them on a bridge's port")
         }
         if isOfRouter, !userLabels.isEmpty || guest != nil {
-            throw Mistake("a router's port has no labels or guest", "set them on a bridge's port")
+            throw Mistake("router ports don't support labels or guest", "set them on a bridge's port")
         }
         if isOfBridge, !granted.isEmpty {
-            throw Mistake("a bridge's port has no granted", "set it on the router's port")
+            throw Mistake("bridge ports don't support granted", "set it on the router's port")
         }
         // A client that changes something else sends back the MAC that it read.
         if let source = given["macSource"], source != "configured" { mac = Port.derivedMAC(for: path) }
@@ -284,7 +284,7 @@ extension Port: OwnableObject {
         }
         if rare != nil {
             if card != nil, interface ?? impliedInterface != impliedInterface {
-                throw Mistake("has both card and interface", "leave out one of them")
+                throw Mistake("has both nic (card) and interface", "leave out one of them")
             }
             if self.host == nil || next?.host == self.host { next = nil }
             if self.host == nil { (keep, published) = (nil, []) }
@@ -314,5 +314,5 @@ extension Form<String> {
 }
 
 extension Form<Set<String>> {
-    package static let aliases = set(.name).refusing("has more than 16 names", "name fewer") { $0.items.count > 16 }
+    package static let aliases = set(.name).refusing("has more than 16 names", "remove some") { $0.items.count > 16 }
 }

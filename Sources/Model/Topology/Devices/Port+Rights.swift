@@ -10,7 +10,7 @@ extension Port {
 
     package func reservedChange(from old: Port?) -> String? {
         if hasForeignPeer || old?.hasForeignPeer == true, peer != old?.peer { return "links to other tenants" }
-        if foreignServices != old?.foreignServices ?? [] { return "services at ports of other tenants" }
+        if foreignServices != old?.foreignServices ?? [] { return "service chains through ports of other tenants" }
         guard let old, old.leavesTenant, leavesTenant else { return nil }
         if kind != old.kind { return "the kind of the device" }
         if kind == .bridge {

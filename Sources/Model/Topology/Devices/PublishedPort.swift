@@ -23,14 +23,14 @@ package struct PublishedPort: Record, Hashable {
         Field("protocol", \.transport, .choice, "IP protocol").always(),
         Field("address", \.address, .optional(.address), "Address of the host").usually("all"),
         Field("port", \.port, .number(1...65_535), "Port of the host").required(),
-        Field("target", \.target, .number(1...65_535), "Port of the machine").required(),
+        Field("target", \.target, .number(1...65_535), "Port of the workload").required(),
         Field("count", \.count, .number(1...65_535), "Number of consecutive ports").since(6),
     ]
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) { try checkRange() }
 
     func checkRange() throws(Mistake) {
-        if Int(max(port, target)) + Int(count) > 65_536 { throw Mistake("goes beyond port 65535", "publish fewer") }
+        if Int(max(port, target)) + Int(count) > 65_536 { throw Mistake("goes beyond port 65535", "publish fewer ports") }
     }
 }
 

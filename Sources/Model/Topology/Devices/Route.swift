@@ -51,17 +51,17 @@ extension Route: Record {
     package static let blank = Route(destination: .all(.ipv4), nextHop: .blackhole)
     package static let spelling = Spelling("Route")
     package static let fields: [Field] = [
-        Field("to", \.destination, networkOrDefault, "Destinations").required(),
-        Field("from", \.source, .optional(.network), "Sources").usually("all"),
-        Field("via", .optional(.address), "Address of the next router", get: \.gateway),
+        Field("to", \.destination, networkOrDefault, "Destination prefix").required(),
+        Field("from", \.source, .optional(.network), "Source prefix").usually("all"),
+        Field("via", .optional(.address), "Next-hop address", get: \.gateway),
         Field(
-            "port", .optional(.name).showing(schema: .string()), "Without `via`, destinations are neighbors there",
+            "port", .optional(.name).showing(schema: .string()), "Outgoing port. Without `via`, the destination is directly connected",
             get: \.port
         )
-        .usually("the port whose network has `via`").mentioning(.ownPort),
-        Field("type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]), "Drops, or rejects by ICMP")
+        .usually("the port whose network contains `via`").mentioning(.ownPort),
+        Field("type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]), "`blackhole` drops packets silently; `reject` replies with an ICMP error")
             .excludes("via", "port").usually("").written { route, _ in route.gateway == nil && route.port == nil },
-        Field("weight", \.weight, .number(0...65_535), "The lowest wins").always(in: .api),
+        Field("weight", \.weight, .number(0...65_535), "Route metric; the lowest is preferred").always(in: .api),
     ]
 
     private static let networkOrDefault = Form<Prefix>.described("a network, or default") {

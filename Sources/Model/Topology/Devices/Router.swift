@@ -50,26 +50,26 @@ extension Router: TenantObject, OwnableObject {
         Field("outbound", \.filters.outbound, .optional(.name), "Chain for routed packets").naming("chain"),
         Field("nat", \.translation.rules, .records(), "NAT rules, in order").labeled("nat rule")
             .planned { $0.translation.rules.map { ("nat \($0.id)", $0.description) } },
-        Field("floating", \.translation.floating, FloatingAddress.all, "Addresses that stand for one machine each")
-            .labeled("floating address").planned {
+        Field("floating", \.translation.floating, FloatingAddress.all, "Floating IPs (one-to-one NAT)")
+            .labeled("floating IP").planned {
                 $0.translation.floating.map { ("floating \($0.address)", $0.machine) }
             },
-        Field("vips", \.translation.virtual, .records(), "Virtual addresses of pools").labeled("virtual address")
+        Field("vips", \.translation.virtual, .records(), "Load balancer VIPs").labeled("VIP")
             .planned { $0.translation.virtual.map { ("vip \($0.id)", $0.description) } },
-        Field("bgp", \.bgp, .optional(.record()), "BGP settings of all its uplinks").changed(by: .operators),
-        Field("near", \.prefersNear, .flag, "Among equal routes, hosts prefer those by their own ports").since(6),
-        Field("outside", \.outside, .choice, "`hosts`: machines leave by their own host's default route and address")
+        Field("bgp", \.bgp, .optional(.record()), "BGP settings for all uplinks of the router").changed(by: .operators),
+        Field("near", \.prefersNear, .flag, "Among equal-cost routes, each host prefers those through its local ports").since(6),
+        Field("outside", \.outside, .choice, "`hosts` enables host egress: workloads use their host's default route and address")
             .changed(by: .operatorsSet).since(6),
-        Field("reach", \.reach, .records(), "Destinations that `outside` would refuse; 256 at most")
+        Field("reach", \.reach, .records(), "Destinations to allow that host egress blocks by default; 256 at most")
             .changed(by: .operatorsSet).since(6),
         Field(
             "publish", \.publications, .records().expanding("port"),
-            "Ports of the hosts that lead to machines; 256 at most"
+            "Host ports that are forwarded to workloads; 256 at most"
         )
         .changed(by: .operatorsSet).since(6).itemized { $0.publications.map(\.summary) },
-        Field("hostBgp", \.hostBGP, .optional(.record()), "Hosts announce its VIP objects by BGP, not on their LAN")
+        Field("hostBgp", \.hostBGP, .optional(.record()), "Hosts advertise the router's VIP objects over BGP instead of on their LAN")
             .changed(by: .operators).since(14),
-        Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Key of `outside` in tunnels. Not read")
+        Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Tunnel key for host egress. Read-only")
             .only(in: .api).written { router, _ in router.outside != .none }.since(6),
     ]
 

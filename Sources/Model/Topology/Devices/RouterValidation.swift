@@ -6,7 +6,7 @@ extension Topology {
     func check(_ router: Router, _ found: inout [Problem]) {
         if router.routes.count > Topology.routesPerRouter {
             found.add(
-                router.path, "has \(router.routes.count) routes, \(Topology.routesPerRouter) at most",
+                router.path, "has \(router.routes.count) routes, but the limit is \(Topology.routesPerRouter)",
                 remedy: "summarize them")
             return
         }
@@ -21,7 +21,7 @@ extension Topology {
                     let kept = Port.monitorAddresses.first(where: { $0.network.overlaps(address.network) })
                 {
                     found.add(
-                        port.path, "\(address) overlaps \(kept.network), by which the cluster checks members of pools",
+                        port.path, "\(address) overlaps \(kept.network), which is reserved for health checks",
                         remedy: "use another network")
                 }
                 if overlaps[networks.count] < networks.count {
@@ -51,7 +51,7 @@ extension Topology {
         for route in router.routes {
             let name = "\(router.path) route to \(route.destination)"
             if let source = route.source, source.family != route.destination.family {
-                found.add(name, "from \(source) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                found.add(name, "from \(source) is in a different address family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
             }
             switch route.nextHop {
             case .blackhole, .reject: break
@@ -64,7 +64,7 @@ extension Topology {
             case .gateway(let gateway, let via):
                 if gateway.family != route.destination.family {
                     found.add(
-                        name, "via \(gateway) is of the other family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                        name, "via \(gateway) is in a different address family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
                 } else if via?.isMonitor == true
                     || Port.monitorAddresses.contains(where: { $0.network.contains(gateway) })
                 {
@@ -79,7 +79,7 @@ extension Topology {
                         remedy: gatewayRemedy)
                 } else if addresses.contains(gateway) {
                     found.add(
-                        name, "via \(gateway) is the router's own address", remedy: "name the next router's address")
+                        name, "via \(gateway) is the router's own address", remedy: "use the next hop's address")
                 }
             }
         }
@@ -89,8 +89,8 @@ extension Topology {
     private func checksOnly(_ route: String, _ port: PortPath?) -> Problem {
         Problem(
             route,
-            "goes to \(port.map { "port \($0.name)" } ?? "the network"), by which the cluster checks members of pools",
-            remedy: "name another port or neighbor")
+            "goes to \(port.map { "port \($0.name)" } ?? "the network"), which is reserved for health checks",
+            remedy: "specify another port or neighbor")
     }
 
     private func knownPorts(_ ports: [Port]) -> String {

@@ -51,7 +51,7 @@ extension Topology {
                     families[zone, default: []].insert(address.family)
                 } else if address.family == .ipv6 {
                     found.add(
-                        host.name, "has the tunnel address \(address), and only encrypted tunnels go over IPv6",
+                        host.name, "has the tunnel address \(address), but only encrypted tunnels support IPv6",
                         remedy: "use encrypt: true in the zone \(zone), or an IPv4 address")
                 }
                 if address.v6?.isLinkLocal == true {
@@ -64,7 +64,7 @@ extension Topology {
         }
         for zone in families.filter({ $0.value.count > 1 }).keys.sorted() {
             found.add(
-                "zone \(zone)", "would have hosts with IPv4 and hosts with IPv6, which have no tunnel to each other",
+                "zone \(zone)", "would mix IPv4 and IPv6 hosts, which have no tunnel to each other",
                 remedy: "give all its hosts tunnel addresses of one family")
         }
         return found

@@ -22,7 +22,7 @@ extension Topology {
             let all = tunnels(from: host, to: other)
             guard let clear = all.first(where: { $0.zone.name == zone }) else { continue }
             if clear.local.isPublicIPv4 || clear.remote.isPublicIPv4 { return "use public addresses" }
-            if all.contains(where: \.zone.encrypts) { found = "carry a part of the packets between hosts that encrypt" }
+            if all.contains(where: \.zone.encrypts) { found = "carry part of the traffic between hosts that also share an encrypted zone" }
         }
         return found
     }
@@ -35,7 +35,7 @@ extension TunnelZone {
     fileprivate func narrowness(underlay family: AddressFamily) -> String? {
         let room = overlayMTU(underlay: family)
         if room >= Self.leastForIPv6 { return nil }
-        return "the encrypted zone \(name) leaves machines an MTU of \(room), too little for their IPv6: "
+        return "the encrypted zone \(name) leaves workloads an MTU of \(room), too small for IPv6: "
             + "it needs an mtu of \(underlayMTU / 4 * 4 + Self.leastForIPv6 - room)"
     }
 }

@@ -82,12 +82,12 @@ extension TunnelZone: OperatorObject {
         Self.self, code: 5, "zone", .plain, layout: .mapWithDefault, rank: 1, table: .init(\.zones, by: \.name))
     package static let fields: [Field] = [
         Field("tunnel", \.encapsulation, .choice, "Tunnel protocol").always().usually(
-            "unchanged; for a new zone that of `default`"),
-        Field("mtu", \.underlayMTU, .number(1280...65_535), "MTU of the network between the hosts")
+            "unchanged; a new zone inherits from `default`"),
+        Field("mtu", \.underlayMTU, .number(1280...65_535), "MTU of the underlay network")
             .written { $1 == .api || $0.name != "default" || $0.underlayMTU != 1500 },
         Field("encrypt", \.encrypts, .flag, "Encrypt the tunnels").since(7).usually(
-            "unchanged; for a new zone that of `default`"),
-        Field("encryption", \.step, .choice, "The step that the cluster has reached; ignored in requests").since(7)
+            "unchanged; a new zone inherits from `default`"),
+        Field("encryption", \.step, .choice, "Current stage of the encryption rollout; ignored in requests").since(7)
             .only(in: .api).unplanned(),
     ]
 

@@ -34,8 +34,8 @@ extension VLANMode {
         static let blank = Trunk()
         static let spelling = Spelling("Trunk")
         static let fields: [Field] = [
-            Field("vlans", \.vlans, tagged, "VLANs that may pass").usually("all"),
-            Field("native", \.native, untagged, "VLAN of untagged frames").usually("they are dropped"),
+            Field("vlans", \.vlans, tagged, "Allowed VLANs").usually("all"),
+            Field("native", \.native, untagged, "VLAN of untagged frames").usually("untagged frames are dropped"),
         ]
     }
 

@@ -67,7 +67,7 @@ extension ByteWriter {
 extension ByteReader {
     mutating func name() throws(MalformedBytes) -> String {
         let name = try text()
-        guard isValidName(name) else { throw MalformedBytes("a name of no object") }
+        guard isValidName(name) else { throw MalformedBytes("an invalid object name") }
         return name
     }
 

@@ -137,7 +137,7 @@ extension ByteReader {
             let prefix = try reader.prefix()
             let (low, high) = (Int(try reader.number(UInt8.self)), Int(try reader.number(UInt8.self)))
             guard prefix.length <= low, low <= high, high <= prefix.family.width else {
-                throw MalformedBytes("networks of no length")
+                throw MalformedBytes("an invalid range of prefix lengths")
             }
             return PrefixMatch(prefix, low...high)
         }

@@ -107,7 +107,7 @@ extension ByteReader {
     /// `device/port`.
     mutating func localPort() throws(MalformedBytes) -> String {
         let text = try text()
-        guard isLocalPort(text) else { throw MalformedBytes("a name of no port") }
+        guard isLocalPort(text) else { throw MalformedBytes("an invalid port name") }
         return text
     }
 
@@ -125,7 +125,7 @@ extension ByteReader {
             case 5: action = .continue
             case 6: action = .log
             case 7: action = .jump(try reader.name())
-            case let code: throw MalformedBytes("a rule that does \(code), which a later version wrote")
+            case let code: throw MalformedBytes("a rule with action \(code), which a later version wrote")
             }
             return Rule(id: id, condition: condition, action: action)
         }

@@ -83,7 +83,7 @@ extension ByteReader {
     mutating func monitor() throws(MalformedBytes) -> HealthMonitor {
         let code: UInt8 = try number()
         guard let kind = HealthMonitor.Kind.allCases.first(where: { $0.code == code }) else {
-            throw MalformedBytes("a monitor of kind \(code), which a later version wrote")
+            throw MalformedBytes("a health check of kind \(code), which a later version wrote")
         }
         var monitor = HealthMonitor(kind)
         monitor.port = try flag() ? try number() : nil
@@ -91,7 +91,7 @@ extension ByteReader {
         monitor.host = try flag() ? try text() : nil
         monitor.statuses = try list { reader throws(MalformedBytes) in
             let (first, last): (UInt16, UInt16) = (try reader.number(), try reader.number())
-            guard first <= last else { throw MalformedBytes("statuses that end before they begin") }
+            guard first <= last else { throw MalformedBytes("an invalid status code range") }
             return first...last
         }
         monitor.delay = try number()

@@ -54,7 +54,7 @@ extension ByteReader {
         case 1: rule.remote = .networks(Set(try list { reader throws(MalformedBytes) in try reader.prefix() }))
         case 2: rule.remote = .group(try name())
         case 3: rule.remote = .addressGroup(try name())
-        case let code: throw MalformedBytes("a rule about others of kind \(code), which a later version wrote")
+        case let code: throw MalformedBytes("a security rule with remote type \(code), which a later version wrote")
         }
         return rule
     }

@@ -59,7 +59,7 @@ extension ByteWriter {
 extension ByteReader {
     mutating func multicast() throws(MalformedBytes) -> MulticastService {
         let flags: UInt8 = try number()
-        guard flags < 4 else { throw MalformedBytes("multicast of flags \(flags), which a later version knows") }
+        guard flags < 4 else { throw MalformedBytes("multicast flags \(flags), which a later version wrote") }
         var service = MulticastService()
         (service.asks, service.floodsUnknown) = (flags & 1 != 0, flags & 2 != 0)
         return service
@@ -125,7 +125,7 @@ extension ByteReader {
         case 1: target = .gre(IPv4Address(bits: try number()), key: try number())
         case 2: target = .erspan(IPv4Address(bits: try number()), session: try number())
         case 3 where format > 1: target = .ipfix(try address(), port: try number())
-        default: throw MalformedBytes("a mirror to a target of kind \(kind), which a later version knows")
+        default: throw MalformedBytes("a mirror target of kind \(kind), which a later version wrote")
         }
         var mirror = Mirror(path: name, target: target)
         mirror.isEnabled = isEnabled

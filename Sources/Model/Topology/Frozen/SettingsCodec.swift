@@ -20,13 +20,13 @@ extension ByteReader {
         var settings = TenantSettings(name: try name())
         for _ in 0..<(try count()) {
             guard let limit = TenantSettings.Limit(rawValue: try text()) else {
-                throw MalformedBytes("a bound that a later version wrote")
+                throw MalformedBytes("a quota that a later version wrote")
             }
             settings.limits[limit] = try number()
         }
         for _ in 0..<(try count()) {
             guard let lifetime = TenantSettings.Lifetime(rawValue: try text()) else {
-                throw MalformedBytes("a lifetime that a later version wrote")
+                throw MalformedBytes("a timeout that a later version wrote")
             }
             settings.lifetimes[lifetime] = try number()
         }

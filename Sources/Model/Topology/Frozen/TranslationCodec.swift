@@ -47,7 +47,7 @@ extension ByteReader {
                 let ports = try reader.flag() ? try reader.range() : nil
                 return TranslationRule(id: id, condition: condition, action: .masquerade(ports))
             case 4: return TranslationRule(id: id, condition: condition, action: .accept)
-            case let code: throw MalformedBytes("a translation of kind \(code), which a later version wrote")
+            case let code: throw MalformedBytes("a NAT action of kind \(code), which a later version wrote")
             }
         }
         translation.floating = try list { reader throws(MalformedBytes) in
@@ -61,7 +61,7 @@ extension ByteReader {
         let target = TranslationTarget(
             try address(), try address(), ports: try flag() ? try range() : nil)
         guard (1...TranslationTarget.addressesPerTarget).contains(target.count) else {
-            throw MalformedBytes("an invalid translation target")
+            throw MalformedBytes("an invalid NAT target")
         }
         return target
     }

@@ -151,23 +151,23 @@ extension BGPPeer: Record {
     package static let blank = BGPPeer(.blank, system: 0)
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "In a network of the port, unless `far`").required().identifyingItem(),
-        Field("as", \.system, .system, "The peer's autonomous system").required(),
-        Field("far", \.isFar, .flag, "The peer is behind other routers"),
-        Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5").secret(
+        Field("address", \.address, .address, "Peer address. Must be in a subnet of the port, unless the peer is multihop").required().identifyingItem(),
+        Field("as", \.system, .system, "AS number of the peer").required(),
+        Field("far", \.isFar, .flag, "Multihop: the peer is not directly connected"),
+        Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5 password").secret(
             "hidden"),
         Field("hold", \.hold, .seconds(holdTimes), "Hold time in seconds"),
-        Field("bfd", \.liveness, bfd, "10 to 60000 ms (from 50 with `frr`), 2 to 50 missed. Not for `far` peers"),
-        Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a daemon restarts"),
-        Field("accept", \.accepted, matches, "Routes that are taken").usually("all"),
-        Field("refuse", \.refused, matches, "Routes that are never taken"),
-        Field("tell", \.told, matches, "Announcements that the peer gets").usually("all"),
-        Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Short for `accept` of default routes").excludes("accept"),
-        Field("limit", \.limit, .optional(.number(limits)), "Routes after which the session ends"),
-        Field("preference", \.preference, .number(preferences), "`LOCAL_PREF` of its routes; the highest wins"),
-        Field("prepend", \.prepend, .number(prependCounts), "Repetitions of our AS in the path"),
-        Field("metric", \.metric, .optional(.number(0...UInt32.max)), "`MULTI_EXIT_DISC` for the peer"),
-        Field("communities", \.communities, .list(community), "Marks of announcements"),
+        Field("bfd", \.liveness, bfd, "BFD interval (10 to 60000 ms, at least 50 with `frr`) and multiplier (2 to 50). Not for multihop"),
+        Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a routing daemon restarts"),
+        Field("accept", \.accepted, matches, "Import filter: prefixes to accept from the peer").usually("all"),
+        Field("refuse", \.refused, matches, "Import filter: prefixes to always reject"),
+        Field("tell", \.told, matches, "Export filter: prefixes to advertise to the peer").usually("all"),
+        Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Accepts only default routes from the peer").excludes("accept"),
+        Field("limit", \.limit, .optional(.number(limits)), "Prefix limit: the session closes if the peer sends more routes"),
+        Field("preference", \.preference, .number(preferences), "`LOCAL_PREF` of routes from the peer; the highest is preferred"),
+        Field("prepend", \.prepend, .number(prependCounts), "Number of times to prepend the local AS to the AS path"),
+        Field("metric", \.metric, .optional(.number(0...UInt32.max)), "`MULTI_EXIT_DISC` (MED) of routes advertised to the peer"),
+        Field("communities", \.communities, .list(community), "BGP communities to attach to advertised routes"),
     ]
 
     private static let matches = Form<[PrefixMatch]>.list(
@@ -185,7 +185,7 @@ extension BGPPeer: Record {
         else {
             scope.mistake(
                 value, "bfd is \(value.words())",
-                "write true, false, or milliseconds and how many may be missed, such as [100, 3]")
+                "write true, false, or an interval in milliseconds and a multiplier, such as [100, 3]")
             return nil
         }
         liveness.interval = interval

@@ -75,16 +75,16 @@ extension BGPSpeaker: Record {
     package static let blank = BGPSpeaker(system: 0)
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("as", \.system, .system, "Autonomous system of the router").required(),
-        Field("id", \.identifier, .optional(identifiers), "Router identifier").usually("each uplink's first address"),
-        Field("announce", \.announced, .list(announcement), "Networks to announce; 1024 at most"),
-        Field("maxPaths", \.maxPaths, .number(pathCounts), "Equal routes of one uplink"),
-        Field("near", \.prefersNear, .flag, "Hosts with uplinks prefer their own"),
+        Field("as", \.system, .system, "AS number of the router").required(),
+        Field("id", \.identifier, .optional(identifiers), "BGP router ID").usually("each uplink's first address"),
+        Field("announce", \.announced, .list(announcement), "Networks to advertise; 1024 at most"),
+        Field("maxPaths", \.maxPaths, .number(pathCounts), "Maximum number of ECMP paths per uplink"),
+        Field("near", \.prefersNear, .flag, "Hosts prefer their local uplinks over equal-cost remote uplinks"),
         Field(
             "patience", \.patience, .milliseconds(patienceTimes),
-            "Milliseconds that a host announces when it is cut off"),
+            "Milliseconds that a gateway keeps advertising routes after it loses all tunnels"),
         Field(
-            "leaderless", \.leaderless, .milliseconds(patienceTimes), "Milliseconds that it announces without a leader"),
+            "leaderless", \.leaderless, .milliseconds(patienceTimes), "Milliseconds that a gateway keeps advertising routes without a Raft leader"),
     ]
 
     private static let identifiers = Form<IPv4Address>.described("an IPv4 address") {

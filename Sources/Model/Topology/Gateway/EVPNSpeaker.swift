@@ -52,31 +52,31 @@ extension Topology {
     func checkEVPN(of port: Port, on host: String, _ problem: (String, String) -> Void) {
         guard let end = port.vxlan, let speaker = end.speaker else { return }
         if !end.remotes.isEmpty {
-            problem("names end points and peers", "leave one of them out: peers announce the end points")
+            problem("has both vteps and peers", "remove one of them: EVPN peers advertise the VTEPs")
         }
-        if speaker.peers.isEmpty { problem("has a system and no peers", "set peers: [192.0.2.4 as 65004]") }
+        if speaker.peers.isEmpty { problem("has an AS number but no peers", "set peers: [192.0.2.4 as 65004]") }
         if speaker.peers.count > EVPNSpeaker.mostPeers {
-            problem("names \(speaker.peers.count) peers", "use \(EVPNSpeaker.mostPeers) at most")
+            problem("has \(speaker.peers.count) peers", "use \(EVPNSpeaker.mostPeers) at most")
         }
         let local = vxlanLocal(of: port)
         if let local, speaker.peers.contains(where: { $0.address == local }) {
-            problem("names \(local) as peer, which is this host's own address", "name the others only")
+            problem("lists \(local) as a peer, which is this host's own address", "list only remote peers")
         }
         for other in evpnPorts(of: host) where other.path < port.path {
             guard let their = other.vxlan?.speaker else { continue }
             if their.system != speaker.system || vxlanLocal(of: other) != local {
                 problem(
-                    "has another as or local on host \(host) than \(other.path)",
+                    "has a different AS or local address on host \(host) than \(other.path)",
                     "a host has one BGP speaker: use the same settings on both")
             }
             for peer in speaker.peers
             where their.peers.contains(where: { $0.address == peer.address && $0.system != peer.system }) {
-                problem("has peer \(peer.address) in another system than \(other.path)", "correct one of them")
+                problem("has a different AS for peer \(peer.address) than \(other.path)", "correct one of them")
             }
         }
         for other in evpnPorts(of: host) where other.path < port.path && other.vxlan?.identifier == end.identifier {
             if other.vxlan?.port == end.port { continue }
-            problem("has vni \(end.identifier) on host \(host), as \(other.path) has", "use another, whatever udp is")
+            problem("has the same vni \(end.identifier) on host \(host) as \(other.path)", "use another vni, even if the UDP ports differ")
         }
         guard port.kind == .router else { return }
         let near =
@@ -84,7 +84,10 @@ extension Topology {
         if near.isEmpty {
             problem(
                 "is set on a router's port that has no peer in its network",
-                "give it an address and a peer, which becomes the address of the network: address: 100.64.9.1/30, peers: [{ address: 100.64.9.2, as: \(speaker.system) }]"
+                """
+                give the port an address and a peer that represents the EVPN network: address: 100.64.9.1/30, peers: \
+                [{ address: 100.64.9.2, as: \(speaker.system) }]
+                """
             )
         }
         for peer in near where peer.password != nil {
@@ -92,8 +95,8 @@ extension Topology {
         }
         for peer in near where peer.system != speaker.system {
             problem(
-                "is in system \(speaker.system), and the port's peer \(peer.address) in \(peer.system)",
-                "use the same settings on both: the peer is this network")
+                "is in AS \(speaker.system), but the port's peer \(peer.address) is in AS \(peer.system)",
+                "use the same AS for both: the peer represents this EVPN network")
         }
     }
 }

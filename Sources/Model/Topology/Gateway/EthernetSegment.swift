@@ -27,7 +27,7 @@ extension Topology {
         }
         guard let other else { return }
         found.add(
-            port.path, "shares a card, as \(other.path) does, so frames may circle",
+            port.path, "uses a shared NIC, as does \(other.path), which may cause a loop",
             remedy: "give both the same segment, or different ones if they are in different LANs")
     }
 
@@ -35,7 +35,7 @@ extension Topology {
         guard let segment = port.segment else { return }
         func problem(_ text: String, _ remedy: String) { found.add(port.path, text, remedy: remedy) }
         guard port.kind == .bridge else {
-            return problem("is a router's port in segment \(segment.name)", "put it at a bridge, or remove segment")
+            return problem("is a router's port in segment \(segment.name)", "move it to a bridge, or remove segment")
         }
         if !isValidName(segment.name) {
             problem("segment \"\(segment.name)\" isn't a valid name", "use letters, digits, - and _")
@@ -43,21 +43,21 @@ extension Topology {
         if case .peer = port.attachment {
             problem(
                 "is a link in segment \(segment.name)",
-                "only ports that are bound to an interface lead to a network outside")
+                "set segment only on ports that are bound to an interface")
         }
         if !port.addresses.isEmpty {
-            problem("is in segment \(segment.name) and has addresses", "a network has no address: remove them")
+            problem("is in segment \(segment.name) and has addresses", "remove the addresses: L2 gateway ports have none")
         }
         if ports.served.isService(port.path) || !port.services.isEmpty {
-            problem("is in segment \(segment.name) and has services", "put them at the ports of machines")
+            problem("is in segment \(segment.name) and is part of a service chain", "use workload ports for service chaining")
         }
         // Report the conflict once, at the later port.
         if let other = members(ofSegmentAt: port.path).first(where: {
             $0.path < port.path && $0.vlan != port.vlan
         }) {
             problem(
-                "is in segment \(segment.name) with \(other.path), which has other VLANs",
-                "give both the same vlan or trunk: they lead to one network")
+                "is in segment \(segment.name) with \(other.path), which has different VLANs",
+                "give both the same vlan or trunk: they connect to the same network")
         }
     }
 }

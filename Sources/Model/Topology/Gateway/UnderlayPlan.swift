@@ -36,23 +36,23 @@ package struct UnderlayPlan: Sendable, Hashable {
             if loopbacks.prefix(place).contains(address) { problem("has \(address) twice", "leave one of them out") }
             let isNobodys = address.isMulticast || address.isUnspecified || address.isOfThisHost
             if isNobodys || address.v6?.isLinkLocal == true {
-                problem("\(address) isn't a host address", "name one that others reach it at")
+                problem("\(address) isn't a host address", "use an address that other hosts can reach")
             }
         }
-        if !speaker.announced.isEmpty { problem("announces its own addresses alone", "leave announce out") }
-        if peers.isEmpty { problem("has no peers", "name peers") }
+        if !speaker.announced.isEmpty { problem("can advertise only its own addresses", "leave announce out") }
+        if peers.isEmpty { problem("has no peers", "add peers") }
         if peers.count > Uplink.mostPeers { problem("has \(peers.count) peers", "use \(Uplink.mostPeers) at most") }
         if let snippet, snippet.utf8.count > Uplink.longestSnippet {
             problem("has a snippet of \(snippet.utf8.count) bytes", "use \(Uplink.longestSnippet) at most")
         }
         for (place, peer) in peers.enumerated() {
             if peers.prefix(place).contains(where: { $0.address == peer.address }) {
-                problem("is there twice", "leave one of them out", peer)
+                problem("appears twice", "leave one of them out", peer)
             }
             if peer.address.v6?.isLinkLocal == true {
                 problem("has a link-local address", "use an address that identifies its link", peer)
             }
-            if peer.isFar { problem("is far", "name the routers next to the host", peer) }
+            if peer.isFar { problem("is multihop", "use directly connected routers", peer) }
             for (reason, remedy) in peer.problems { problem(reason, remedy, peer) }
         }
         return found
@@ -72,10 +72,10 @@ extension IPAddress {
 extension UnderlayPlan: Record {
     package static let blank = UnderlayPlan([], speaker: .blank, peers: [])
     package static let fields: [Field] = [
-        Field("loopback", \.loopbacks, .list(.address), "The host's own addresses"),
-        Field("bgp", \.speaker, .record(fields: speakerFields), "Its BGP settings").inline(),
-        Field("peers", \.peers, .records(), "The routers next to it").labeled("peer"),
-        Field("snippet", \.snippet, .optional(.string), "More configuration for the daemon"),
+        Field("loopback", \.loopbacks, .list(.address), "Loopback addresses of the host"),
+        Field("bgp", \.speaker, .record(fields: speakerFields), "BGP settings of the host").inline(),
+        Field("peers", \.peers, .records(), "Directly connected BGP peers").labeled("peer"),
+        Field("snippet", \.snippet, .optional(.string), "Additional configuration for the routing daemon"),
     ]
 
     private static let speakerFields = BGPSpeaker.fields.filter { ["as", "id", "maxPaths"].contains($0.key.name) }

@@ -63,7 +63,7 @@ extension Topology {
         guard let speaker = router.bgp else {
             for port in ports(of: router.path) where port.uplink?.peers.isEmpty == false {
                 found.add(
-                    port.path, "has peers, and its router no autonomous system",
+                    port.path, "has peers, but its router has no AS number",
                     remedy: "set it on the router, as in bgp: { as: 65001 }")
             }
             return
@@ -71,7 +71,7 @@ extension Topology {
         if speaker.announced.count > BGPSpeaker.mostAnnounced {
             found.add(
                 "\(router.path) bgp",
-                "announces \(speaker.announced.count) networks, \(BGPSpeaker.mostAnnounced) at most",
+                "announces \(speaker.announced.count) networks, but the limit is \(BGPSpeaker.mostAnnounced)",
                 remedy: "summarize them")
         }
         var seen: Set<Announcement> = []
@@ -86,15 +86,15 @@ extension Topology {
             found.add("\(port.path)" + (peer.map { " peer \($0.address)" } ?? ""), reason, remedy: remedy)
         }
         guard port.kind == .router else {
-            return problem("is a port of a bridge, and has peers", "peers are of ports of routers")
+            return problem("is a bridge port, but has peers", "set peers on a router port")
         }
-        if uplink.peers.isEmpty, uplink.snippet == nil { problem("is an uplink without peers", "name peers") }
+        if uplink.peers.isEmpty, uplink.snippet == nil { problem("is an uplink without peers", "add peers") }
         guard case .exterior = port.attachment else {
             return problem(
-                "has peers, and no interface to reach them by", "bind it, as in host: h1, interface: eth1")
+                "has peers, but is not bound to an interface", "bind it, as in host: h1, interface: eth1")
         }
         if uplink.peers.count > Uplink.mostPeers {
-            problem("has \(uplink.peers.count) peers, \(Uplink.mostPeers) at most", "spread them over several uplinks")
+            problem("has \(uplink.peers.count) peers, but the limit is \(Uplink.mostPeers)", "spread them over several uplinks")
         }
         if let snippet = uplink.snippet, snippet.utf8.count > Uplink.longestSnippet {
             problem("has a snippet of \(snippet.utf8.count) bytes", "use \(Uplink.longestSnippet) at most")
@@ -102,7 +102,7 @@ extension Topology {
         var seen: Set<IPAddress> = []
         for peer in uplink.peers {
             if !seen.insert(peer.address).inserted {
-                problem("is there twice", "leave one of them out", peer)
+                problem("appears twice", "leave one of them out", peer)
             }
             check(peer, of: port, uplink, problem)
         }
@@ -112,27 +112,27 @@ extension Topology {
     {
         let near = port.addresses.filter { $0.address.family == peer.address.family }
         if near.contains(where: { $0.address == peer.address }) {
-            problem("is the port's own address", "name the address of the router outside", peer)
+            problem("is the port's own address", "use the address of the upstream router", peer)
         } else if near.isEmpty, peer.address.v6?.isLinkLocal != true {
-            problem("is of a family that the port has no address of", "give the port one", peer)
+            problem("is in an address family for which the port has no address", "give the port an address in that family", peer)
         } else if !peer.isFar, peer.address.v6?.isLinkLocal != true,
             !near.contains(where: { $0.network.contains(peer.address) })
         {
             problem(
-                "is in no network of the port, \(near.map { "\($0.network)" }.joined(separator: ", "))",
-                "correct it, or set far: true for a peer behind other routers", peer)
+                "is not in any network of the port (\(near.map { "\($0.network)" }.joined(separator: ", ")))",
+                "correct it, or set multihop: true if the peer is not directly connected", peer)
         }
         for (reason, remedy) in peer.problems { problem(reason, remedy, peer) }
         if uplink.daemon == .frr, peer.communities.count > Uplink.mostFRRCommunities {
             problem(
                 "has \(peer.communities.count) communities",
-                "use \(Uplink.mostFRRCommunities) at most: FRRouting takes no more", peer)
+                "use \(Uplink.mostFRRCommunities) at most, the limit of FRRouting", peer)
         }
         if uplink.daemon == .frr, let liveness = peer.liveness, !peer.isFar, liveness.interval < Uplink.leastFRRInterval
         {
             problem(
-                "is asked by BFD every \(liveness.interval) ms",
-                "use \(Uplink.leastFRRInterval) ms or more: FRRouting takes no less", peer)
+                "has a BFD interval of \(liveness.interval) ms",
+                "use at least \(Uplink.leastFRRInterval) ms, the minimum of FRRouting", peer)
         }
     }
 }
@@ -147,7 +147,7 @@ extension BGPPeer {
                 list.append(
                     (
                         "has a password that routing daemons don't accept",
-                        "use up to \(BGPPeer.longestPassword) letters, digits and signs but quotes, backslashes and spaces"
+                        "use up to \(BGPPeer.longestPassword) ASCII characters, without quotes, backslashes or spaces"
                     ))
             }
         }
@@ -155,11 +155,11 @@ extension BGPPeer {
             ("accept", accepted.count), ("refuse", refused.count), ("tell", told.count),
             ("communities", communities.count),
         ] where count > BGPPeer.mostListed {
-            list.append(("has \(count) entries of \(name)", "use \(BGPPeer.mostListed) at most"))
+            list.append(("has \(count) entries in \(name)", "use \(BGPPeer.mostListed) at most"))
         }
         if isFar, liveness != nil, liveness != BGPPeer.Liveness() {
             list.append(
-                ("is far, and BFD is of neighbors here", "leave bfd out, or name a peer in a network of ours"))
+                ("is multihop, but only single-hop BFD is supported", "remove bfd, or use a directly connected peer"))
         }
         return list
     }

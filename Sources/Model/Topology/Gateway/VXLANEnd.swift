@@ -28,15 +28,15 @@ extension VXLANEnd: Record {
     package static let blank = VXLANEnd(identifier: 0, remotes: [])
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("vni", \.identifier, .number(1...0xff_ffff), "Identifier of the network").required(),
-        Field("vteps", \.remotes, .list(.ipv4), "The other end points; 256 at most"),
+        Field("vni", \.identifier, .number(1...0xff_ffff), "VXLAN network identifier (VNI)").required(),
+        Field("vteps", \.remotes, .list(.ipv4), "Addresses of the remote VTEPs; 256 at most"),
         Field("as", \.speaker, .optional(speakers), "EVPN: this host's AS, in place of `vteps`"),
         Field(
-            "peers", .list(.string.showing("ADDRESS, or ADDRESS as AS")), "EVPN: routers or switches; 64 at most",
+            "peers", .list(.string.showing("ADDRESS, or ADDRESS as AS")), "EVPN: BGP peers (routers or switches); 64 at most",
             get: \.peers
         ).needs("as"),
-        Field("local", \.local, .optional(.ipv4), "This host's end").usually("its tunnel address"),
-        Field("udp", \.port, .number(1...65_535), "UDP port of all end points"),
+        Field("local", \.local, .optional(.ipv4), "Address of the local VTEP").usually("the host's tunnel address"),
+        Field("udp", \.port, .number(1...65_535), "UDP port of all VTEPs"),
     ]
 
     private static let speakers = Form.system.map(read: EVPNSpeaker.init(system:), write: \.system)
@@ -47,11 +47,11 @@ extension VXLANEnd: Record {
         for text in given["peers"]?.items.compactMap(\.text) ?? [] {
             guard let peer = speaker?.peer(reading: text) else {
                 throw Mistake(
-                    "peers names \(text)", "use IPv4 addresses, with their AS if it is another: 192.0.2.4 as 65004",
+                    "peers has the invalid entry \(text)", "use IPv4 addresses, with the AS if it differs: 192.0.2.4 as 65004",
                     at: "peers")
             }
             if speaker?.peers.contains(where: { $0.address == peer.address }) == true {
-                throw Mistake("peers names \(peer.address) twice", "leave one of them out", at: "peers")
+                throw Mistake("peers lists \(peer.address) twice", "leave one of them out", at: "peers")
             }
             speaker?.peers.append(peer)
         }
@@ -90,45 +90,45 @@ extension Topology {
         guard let end = port.vxlan else { return }
         func problem(_ reason: String, _ remedy: String) { found.add("\(port.path) vxlan", reason, remedy: remedy) }
         guard port.kind == .bridge || end.speaker != nil else {
-            return problem("is set on a router's port", "put it at a port of a bridge, or set as and peers")
+            return problem("is set on a router's port", "move it to a bridge port, or set as and peers")
         }
         guard case .exterior(let host, let interface) = port.attachment, interface == port.path.vxlanInterface else {
             return problem("is set on a port with another binding", "set host, and leave interface and peer out")
         }
         checkEVPN(of: port, on: host, problem)
         if end.remotes.isEmpty, end.speaker == nil {
-            problem("names no end points", "set vteps: [192.0.2.50], or as and peers")
+            problem("has no VTEPs", "set vteps: [192.0.2.50], or as and peers")
         }
         if end.remotes.count > VXLANEnd.mostRemotes {
-            problem("names \(end.remotes.count) end points", "use \(VXLANEnd.mostRemotes) at most")
+            problem("has \(end.remotes.count) VTEPs", "use \(VXLANEnd.mostRemotes) at most")
         }
         if let local = vxlanLocal(of: port), end.remotes.contains(local) {
-            problem("names \(local), which is this host's own address", "name the others only")
+            problem("lists \(local), which is this host's own address", "list only remote VTEPs")
         }
         for remote in end.remotes where !remote.isHost {
-            problem("names \(remote), which isn't a host address", "correct it")
+            problem("lists \(remote), which isn't a host address", "correct it")
         }
         if let local = end.local, !local.isHost {
             problem("has local \(local), which isn't a host address", "correct it")
         }
         if port.kind == .bridge, !port.addresses.isEmpty {
-            problem("is of a port with addresses", "a network has no address: remove them")
+            problem("is set on a port with addresses", "remove the addresses: L2 gateway ports have none")
         }
         // External VTEPs and cluster tunnels can't share a UDP port: the receiver couldn't distinguish them.
         let own = hosts[host]?.tunnelAddresses.keys.contains { zones[$0]?.encapsulation == .vxlan } ?? false
         if own, end.port == VXLAN.port {
             problem(
-                "needs UDP port \(end.port) of host \(host), whose tunnels have it",
-                "use tunnel: gre, or udp: with another port that the others know")
+                "needs UDP port \(end.port) of host \(host), which the overlay tunnels use",
+                "use tunnel: gre, or set udp to another port here and on the remote VTEPs")
         }
         if end.local == nil, !(hosts[host]?.tunnelAddresses.values.contains { $0.v4 != nil } ?? false) {
-            problem("has no address on host \(host)", "set local, or give the host one for tunnels")
+            problem("has no address on host \(host)", "set local, or give the host an IPv4 tunnel address")
         }
         for other in ports.bound(to: host).values.joined() where other < port.path {
             guard let theirs = ports[other]?.vxlan else { continue }
             if theirs.identifier == end.identifier, theirs.port == end.port {
                 problem(
-                    "has vni \(end.identifier) on host \(host), as \(other) has", "use another, or one port for both")
+                    "has the same vni \(end.identifier) on host \(host) as \(other)", "use another vni, or merge the two ports")
             }
         }
     }

@@ -25,7 +25,7 @@ extension OwnableObject {
     static var ownershipFields: [Field] {
         [
             Field(
-                "owner", .optional(.name), "Program that manages it. Stays until set to `none`",
+                "owner", .optional(.name), "Program that manages the object. Kept until set to `none`",
                 get: { $0.ownership.owner }, set: { $0.ownership.owner = $1 }
             )
             .changed(by: .operators).only(in: .api).since(Ownership.format), originField,
@@ -37,7 +37,7 @@ extension OwnableObject {
             (1...400).contains($0.utf8.count) && $0.utf8.allSatisfy { (0x21...0x7e).contains($0) }
         }
         return Field(
-            "origin", .optional(form), "What its owner made it for", get: { $0.ownership.origin },
+            "origin", .optional(form), "Resource for which the owner created the object", get: { $0.ownership.origin },
             set: { $0.ownership.origin = $1 }
         )
         .changed(by: .operators).only(in: .api).since(Ownership.format)

@@ -122,7 +122,7 @@ extension ByteReader {
     }
 
     fileprivate mutating func key(_ kind: ObjectKind) throws(MalformedBytes) -> ObjectKey {
-        guard let key = ObjectKey(kind, try text()) else { throw MalformedBytes("an invalid name of an object") }
+        guard let key = ObjectKey(kind, try text()) else { throw MalformedBytes("an invalid object name") }
         return key
     }
 }

@@ -25,9 +25,9 @@ package struct Reach: Record {
     package static let blank = Reach()
     package static let spelling = Spelling(short: "to")
     package static let fields: [Field] = [
-        Field("to", \.network, .addressOrNetwork, "Destinations").required(),
+        Field("to", \.network, .addressOrNetwork, "Destination address or network").required(),
         Field("protocol", \.transport, .optional(.choice), "IP protocol").usually("all"),
-        Field("port", \.ports, .set(.hostPorts).nonEmpty, "Their ports").needs("protocol").usually("all"),
+        Field("port", \.ports, .set(.hostPorts).nonEmpty, "Destination ports to allow").needs("protocol").usually("all"),
     ]
 
     /// Whether it lies within 169.254.0.0/16, which routers otherwise don't forward.
@@ -63,17 +63,17 @@ package struct Publication: Record {
     package static let blank = Publication()
     package static let fields: [Field] = [
         Field("protocol", \.transport, .choice, "IP protocol"),
-        Field("port", \.ports, .hostPorts, "Ports of the hosts. A list stands for several items").required(),
-        Field("to", \.machine, .optional(.workload), "The machine's port").excludes("pool").mentioning(.path),
-        Field("pool", \.pool, .optional(.name), "Pool of the tenant, in place of `to`").mentioning(
+        Field("port", \.ports, .hostPorts, "Host port or port range. A list creates one entry per item").required(),
+        Field("to", \.machine, .optional(.workload), "Workload port to forward to").excludes("pool").mentioning(.path),
+        Field("pool", \.pool, .optional(.name), "Load balancer pool to forward to, instead of `to`").mentioning(
             .name(kinds: ["pool"])),
-        Field("target", \.target, .optional(.number(1...65_535)), "First port there").usually("`port`"),
-        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts that publish it").usually("all"),
-        Field("address", \.address, .optional(.address), "One address of the hosts").usually("all"),
+        Field("target", \.target, .optional(.number(1...65_535)), "Destination port, or the first port of the destination range").usually("`port`"),
+        Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts to publish on").usually("all"),
+        Field("address", \.address, .optional(.address), "Host address to publish on").usually("all"),
     ]
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
-        if machine == nil, pool == nil { throw Mistake("leads nowhere", "add to: BRIDGE/PORT, or pool: NAME") }
+        if machine == nil, pool == nil { throw Mistake("has no target", "add to: BRIDGE/PORT, or pool: NAME") }
         try published.checkRange()
     }
 

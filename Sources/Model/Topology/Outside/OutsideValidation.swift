@@ -7,29 +7,29 @@ extension Topology {
     func checkOutside(of router: Router, _ found: inout [Problem]) {
         guard router.outside == .hosts else {
             if !router.reach.isEmpty || !router.publications.isEmpty {
-                found.add(router.path, "has reach or publish, but no way out", remedy: "add outside: hosts")
+                found.add(router.path, "has reach or publish, but no host egress", remedy: "add outside: hosts")
             }
             return
         }
         let all = outsideRouters
         if all.count > Outside.mostRouters {
             found.add(
-                router.path, "is one of \(all.count) routers with outside, \(Outside.mostRouters) at most",
-                remedy: "link routers to one that has it")
+                router.path, "is one of \(all.count) routers with host egress, but the limit is \(Outside.mostRouters)",
+                remedy: "link routers to one that has host egress")
         }
         let interface = HostInterface.name(outsideOf: router.path)
         if all.contains(where: { $0.path != router.path && HostInterface.name(outsideOf: $0.path) == interface }) {
             found.add(
-                router.path, "has a name that hosts would confuse with another router's", remedy: "choose another")
+                router.path, "has a name whose hash collides with another router's", remedy: "choose another")
         }
         guard max(router.reach.count, router.publications.count) <= Outside.mostEntries else {
             return found.add(
-                router.path, "has more than \(Outside.mostEntries) entries of reach or publish", remedy: "use ranges")
+                router.path, "has more than \(Outside.mostEntries) entries in reach or publish", remedy: "use ranges")
         }
         for (number, reach) in zip(1..., router.reach)
         where reach.transport == .udp && reach.ports.contains(PortRange(VXLAN.port, VXLAN.port)) {
             found.add(
-                "\(router.path) reach \(number)", "udp port \(VXLAN.port) is for the hosts' tunnels, and stays closed",
+                "\(router.path) reach \(number)", "udp port \(VXLAN.port) is reserved for the hosts' tunnels, and stays closed",
                 remedy: "leave it out")
         }
         for place in router.publications.indices { checkPublication(place, of: router, among: all, &found) }
@@ -42,7 +42,7 @@ extension Topology {
             found.add(name, "pool \(pool) does not exist", remedy: "add it to tenant \(router.path.tenant)")
         }
         if own.transport == .udp, own.ports.contains(VXLAN.port) {
-            found.add(name, "udp port \(VXLAN.port) is for the hosts' tunnels", remedy: "publish another")
+            found.add(name, "udp port \(VXLAN.port) is reserved for the hosts' tunnels", remedy: "publish another port")
         }
         let rival = all.first { other in
             other.publications.prefix(other.path == router.path ? place : .max).contains {
@@ -51,6 +51,6 @@ extension Topology {
         }
         guard let rival else { return }
         found.add(
-            name, "\(own.published) is published by \(rival.path) already", remedy: "use another port, or other hosts")
+            name, "\(own.published) is already published by \(rival.path)", remedy: "use another port, or other hosts")
     }
 }

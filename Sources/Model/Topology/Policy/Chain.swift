@@ -87,9 +87,9 @@ extension Rule: Record {
     package static let blank = Rule(id: "", action: .drop)
     package static let spelling = Spelling("Rule")
     package static let fields: [Field] = [
-        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
-        Field("match", \.condition, Condition.inRule, "The packets that it is for").inline().usually("all"),
-        Field("action", \.action, actions, "The fate of these packets").required().mentioning(
+        Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
+        Field("match", \.condition, Condition.inRule, "Packets that the rule matches").inline().usually("all"),
+        Field("action", \.action, actions, "Action for matching packets").required().mentioning(
             .name(kinds: ["chain"], prefix: "jump ")),
     ]
 

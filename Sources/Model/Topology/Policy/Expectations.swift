@@ -14,7 +14,7 @@ package struct Claim: Sendable, Equatable {
     package var family: AddressFamily?
 
     fileprivate static let syntax =
-        "`A reaches B` or `A cannot reach B`, then maybe `icmp`, `tcp 80`, `udp 53-54`, `ipv4` or `ipv6`"
+        "`A reaches B` or `A cannot reach B`, then optionally `icmp`, `tcp 80`, `udp 53-54`, `ipv4` or `ipv6`"
 
     /// - Parameter tenant: names may leave it out.
     package init?(_ text: String, in tenant: String) {
@@ -73,9 +73,9 @@ extension Expectations: TenantObject {
         Field(
             "expect", \.claims,
             .list(claim),
-            "What must hold; \(most) at most"
+            "Reachability expectations that the topology must meet; \(most) at most"
         ).always().itemized { $0.claims }.mentioning(.expectation),
-        Field("byTenant", \.isByTenant, .flag, "The tenant's own key wrote them; ignored in requests").only(in: .api)
+        Field("byTenant", \.isByTenant, .flag, "Whether the expectations were set with the tenant's own access key; ignored in requests").only(in: .api)
             .always(in: .api)
             .unplanned(),
     ]
@@ -103,7 +103,7 @@ extension Expectations: TenantObject {
         }
         if claims.count > Self.most {
             found.add(
-                key, "has \(claims.count) sentences", remedy: "use groups or bridges, to need \(Self.most) at most")
+                key, "has \(claims.count) expectations", remedy: "use groups or bridges to reduce them to \(Self.most) at most")
         }
         for case let claim? in claims.map({ Claim($0, in: path.tenant) })
         where [claim.from, claim.to].contains(where: { $0.tenant ?? path.tenant != path.tenant }) {

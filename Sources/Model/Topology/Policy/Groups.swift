@@ -32,7 +32,7 @@ extension PortGroup: TenantObject, OwnableObject {
     package static let columns = [Column("stateful")]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("stateful", \.isStateful, .flag, "Answers may come back by any port of the group").always(in: .api)
+        Field("stateful", \.isStateful, .flag, "Replies may return through any port of the group").always(in: .api)
     ]
 }
 
@@ -42,7 +42,7 @@ extension AddressGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("addresses", \.members, .set(.addressOrNetwork), "The members; 65,536 at most").always().itemized {
+        Field("addresses", \.members, .set(.addressOrNetwork), "Addresses and networks in the group; 65,536 at most").always().itemized {
             $0.members.sorted().map(\.description)
         }
     ]

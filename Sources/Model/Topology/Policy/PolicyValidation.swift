@@ -11,14 +11,14 @@ extension Topology {
     func check(_ chain: Chain, _ found: inout [Problem]) {
         if chain.rules.count > Chain.rulesPerChain {
             found.add(
-                "chain \(chain.path)", "has \(chain.rules.count) rules, \(Chain.rulesPerChain) at most",
-                remedy: "put some of them into a chain of their own and jump there, or use address groups")
+                "chain \(chain.path)", "has \(chain.rules.count) rules, but the limit is \(Chain.rulesPerChain)",
+                remedy: "move some rules to another chain and jump to it, or use address groups")
         }
         var ids: Set<String> = []
         for rule in chain.rules {
             let name = "chain \(chain.path) rule \(rule.id)"
             if !ids.insert(rule.id).inserted {
-                found.add(name, "is there twice", remedy: "give each rule of a chain an id of its own")
+                found.add(name, "appears twice", remedy: "give each rule of the chain a unique id")
             }
             check(rule.condition, name, chain.path.tenant, &found)
             if case .jump(let other) = rule.action, self.chain(other, of: chain.path.tenant) == nil {
@@ -38,11 +38,11 @@ extension Topology {
             if let path = graph.cycle(from: number) {
                 found.add(
                     name, "jumps back to itself: \(text(path))",
-                    remedy: "take one of these jumps away: a packet would go round for ever")
+                    remedy: "remove one of these jumps: packets would loop forever")
             } else if let path = graph.deepPath(from: number) {
                 found.add(
                     name, "jumps more than \(Chain.depth) chains deep: \(text(path))",
-                    remedy: "let chains jump to fewer others")
+                    remedy: "nest fewer chains")
             }
         }
     }
@@ -60,7 +60,7 @@ extension Topology {
         else { return nil }
         return Problem(
             "chain \(chain.path)",
-            "a packet could visit more than \(Self.maxExpandedRules) rules by its jumps, which is the limit",
+            "a packet could visit more than \(Self.maxExpandedRules) rules through its jumps, which is the limit",
             remedy: "jump to each chain from fewer rules; an operator can override this with selvage apply --force")
     }
 
@@ -68,11 +68,11 @@ extension Topology {
         func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
         for group in [condition.inPortGroup, condition.outPortGroup, condition.ingressPortGroup].compactMap(\.?.value)
         where !isPortGroup(group, of: tenant) {
-            problem("port group \(group) does not exist", "add it to tenant \(tenant), or name another")
+            problem("port group \(group) does not exist", "add it to tenant \(tenant), or specify another")
         }
         for group in [condition.sourceGroup, condition.destinationGroup].compactMap(\.?.value)
         where addressGroups[DevicePath(tenant: tenant, name: group)] == nil {
-            problem("address group \(group) does not exist", "add it to tenant \(tenant), or name another")
+            problem("address group \(group) does not exist", "add it to tenant \(tenant), or specify another")
         }
         checkHeaders(of: condition, problem)
     }
@@ -88,12 +88,15 @@ extension Topology {
         if sides.count == 2, Set(sides[0].value.map(\.family)).isDisjoint(with: Set(sides[1].value.map(\.family))) {
             problem("source and destination are of different families", "use IPv4 or IPv6 for both")
         }
-        for side in sides where side.value.isEmpty { problem("names no addresses", "name at least one prefix") }
+        for side in sides where side.value.isEmpty { problem("has an empty address list", "add at least one prefix") }
         if let etherType = condition.etherType, !etherType.isInverted, !families.isEmpty {
             let wanted: UInt16 = families.contains(.ipv4) ? EtherType.ipv4 : EtherType.ipv6
             if families.count == 1, etherType.value != wanted {
                 problem(
-                    "asks for EtherType \(EtherType.name(of: etherType.value)) and for \(families.contains(.ipv4) ? "IPv4" : "IPv6") addresses",
+                    """
+                    matches both EtherType \(EtherType.name(of: etherType.value)) and \
+                    \(families.contains(.ipv4) ? "IPv4" : "IPv6") addresses
+                    """,
                     "leave the EtherType out: the addresses imply it")
             }
         }
@@ -102,11 +105,11 @@ extension Topology {
         if hasPorts {
             let carriers = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp]
             if ip == nil || ip?.isInverted == true || !carriers.contains(ip?.value ?? 0) {
-                problem("asks for ports without a protocol that has them", "set protocol: tcp, udp or sctp")
+                problem("matches on ports without a protocol that has them", "set protocol: tcp, udp or sctp")
             }
         }
         for ranges in [condition.sourcePorts, condition.destinationPorts].compactMap({ $0 }) {
-            if ranges.value.isEmpty { problem("names no ports", "name at least one port") }
+            if ranges.value.isEmpty { problem("has an empty port list", "add at least one port") }
             for range in ranges.value.sorted() where range.first > range.last {
                 problem("range \(range) ends before it begins", "write \(range.last)-\(range.first)")
             }
@@ -114,21 +117,21 @@ extension Topology {
         if condition.icmp != nil,
             ip == nil || ip?.isInverted == true || ![IPProtocol.icmp, IPProtocol.icmpv6].contains(ip?.value ?? 0)
         {
-            problem("asks for an ICMP type without the protocol", "set protocol: icmp or icmpv6")
+            problem("matches on an ICMP type without the protocol", "set protocol: icmp or icmpv6")
         }
         if let flags = condition.tcpFlags {
             if ip?.value != IPProtocol.tcp || ip?.isInverted == true {
-                problem("asks for TCP flags without the protocol", "set protocol: tcp")
+                problem("matches on TCP flags without the protocol", "set protocol: tcp")
             }
-            if flags.value.mask == 0 { problem("names no TCP flags", "name at least one, as in syn,!ack") }
+            if flags.value.mask == 0 { problem("specifies no TCP flags", "add at least one, as in syn,!ack") }
         }
         if condition.fragment == .nonheader, condition.readsTransport {
             problem(
-                "asks for ports, types or flags of fragments that have none",
+                "matches on ports, ICMP types or TCP flags, which non-first fragments don't have",
                 "use fragment: header, or leave the fragment out")
         }
         if let states = condition.states, states.isEmpty {
-            problem("names no state", "use new, established, related or invalid")
+            problem("specifies no state", "use new, established, related or invalid")
         }
     }
 
@@ -136,7 +139,7 @@ extension Topology {
         if group.members.count > AddressGroup.membersPerGroup {
             found.add(
                 "address group \(group.path)",
-                "has \(group.members.count) members, \(AddressGroup.membersPerGroup) at most",
+                "has \(group.members.count) members, but the limit is \(AddressGroup.membersPerGroup)",
                 remedy: "use shorter prefixes, or several groups")
         }
     }

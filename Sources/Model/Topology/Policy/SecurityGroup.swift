@@ -138,9 +138,9 @@ extension SecurityGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "in"), Column(counting: "out", empty: "everything")]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("in", \.inward, rules, "Packets that its machines may get; 512 rules at most").always(in: .api)
+        Field("in", \.inward, rules, "Rules that allow inbound traffic to the group's workloads; 512 at most").always(in: .api)
             .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
-        Field("out", \.outward, rules.protecting(unless: "out: []"), "Packets that they may send; 512 rules at most")
+        Field("out", \.outward, rules.protecting(unless: "out: []"), "Rules that allow outbound traffic from the group's workloads; 512 at most")
             .usually("all").labeled("out rule").planned { $0.outward.map { ("out \($0.id)", $0.description) } },
     ]
 
@@ -150,7 +150,7 @@ extension SecurityGroup: TenantObject, OwnableObject {
         let rows = ["in", "out"].flatMap { way in
             (group[way]?.items ?? []).map { Value(.object($0.members + [.init("way", .string(way))])) }
         }
-        return ([Column("way"), Column("id"), Column("match", title: "LETS PASS", empty: "everything")], rows)
+        return ([Column("way"), Column("id"), Column("match", title: "ALLOWS", empty: "everything")], rows)
     }
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
@@ -160,8 +160,8 @@ extension SecurityRule: Record {
     package static let blank = SecurityRule(id: "")
     package static let spelling = Spelling("SecurityRule")
     package static let fields: [Field] = [
-        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
-        Field("match", \.match, .record(.lists, fields: matchFields), "The packets that it lets pass").inline(),
+        Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
+        Field("match", \.match, .record(.lists, fields: matchFields), "Packets that the rule allows").inline(),
     ]
 
     private static let matchFields: [Field] = [
@@ -169,15 +169,15 @@ extension SecurityRule: Record {
         Field("port", \.ports, .set(.portRange).protecting(unless: "port: []"), "Destination ports").usually("all"),
         Field("icmp", \.icmp, .optional(.icmp), "ICMP type").usually("all"),
         Field(
-            "network", Form<Set<Prefix>>.set(.addressOrNetwork).nonEmpty, "Addresses of the other side",
+            "network", Form<Set<Prefix>>.set(.addressOrNetwork).nonEmpty, "Remote addresses or networks",
             get: { if case .networks(let all) = $0.remote { all } else { [] } }, set: { $0.remote = .networks($1) }
         ).usually("all"),
         Field(
-            "group", Form<String>.name, "Security group of the other side, in place of `network`",
+            "group", Form<String>.name, "Remote security group, instead of `network`",
             get: { if case .group(let name) = $0.remote { name } else { "" } }, set: { $0.remote = .group($1) }
         ).excludes("network").mentioning(.name(kinds: ["security-group"])),
         Field(
-            "addressGroup", Form<String>.name, "Address group of the other side, in place of `network`",
+            "addressGroup", Form<String>.name, "Remote address group, instead of `network`",
             get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
             set: { $0.remote = .addressGroup($1) }
         ).excludes("network", "group").mentioning(.name(kinds: ["address-group"])),

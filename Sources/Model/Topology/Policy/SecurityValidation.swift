@@ -13,28 +13,28 @@ extension Topology {
         let tenant = group.path.tenant
         if portGroups[group.path] != nil {
             found.add(
-                "security group \(group.path)", "is a port group already",
-                remedy: "both share one set of names: choose another")
+                "security group \(group.path)", "has the same name as a port group",
+                remedy: "choose another name: security groups and port groups share a namespace")
         }
         for (word, rules) in [("in", group.inward), ("out", group.outward)] {
             let list = "security group \(group.path) \(word)"
             if rules.count > SecurityGroup.rulesPerGroup {
                 found.add(
-                    list, "has \(rules.count) rules, \(SecurityGroup.rulesPerGroup) at most",
+                    list, "has \(rules.count) rules, but the limit is \(SecurityGroup.rulesPerGroup)",
                     remedy: "use address groups, or several groups")
             }
             var ids: Set<String> = []
             for rule in rules {
                 let name = "\(list) rule \(rule.id)"
                 if !ids.insert(rule.id).inserted {
-                    found.add(name, "is there twice", remedy: "give each rule of a list an id of its own")
+                    found.add(name, "appears twice", remedy: "give each rule in the list a unique id")
                 }
                 if case .group(let other) = rule.remote,
                     securityGroups[DevicePath(tenant: tenant, name: other)] == nil
                 {
                     found.add(
                         name, "security group \(other) does not exist",
-                        remedy: "add it to tenant \(tenant), or name another")
+                        remedy: "add it to tenant \(tenant), or specify another")
                     continue
                 }
                 // Security rules are a subset of chain conditions.
@@ -51,25 +51,25 @@ extension Topology {
         func problem(_ reason: String, _ remedy: String) { found.add(port.path, reason, remedy: remedy) }
         if port.security.count > SecurityGroup.groupsPerPort {
             problem(
-                "is in \(port.security.count) security groups, \(SecurityGroup.groupsPerPort) at most",
-                "put rules that go together into one group")
+                "is in \(port.security.count) security groups, but the limit is \(SecurityGroup.groupsPerPort)",
+                "merge related rules into one group")
         }
         if port.allowed.count > SecurityGroup.allowedPerPort {
             problem(
-                "has \(port.allowed.count) allowed addresses, \(SecurityGroup.allowedPerPort) at most",
+                "has \(port.allowed.count) allowed addresses, but the limit is \(SecurityGroup.allowedPerPort)",
                 "allow networks in place of addresses")
         }
         var isLinked = false
         if case .peer = port.attachment { isLinked = true }
         if !port.security.isEmpty, port.kind == .router || isLinked {
             problem(
-                "is in security groups and has no machine behind it",
-                "filter ports of routers and links with chains: inbound and outbound")
+                "has security groups, but is not a workload port",
+                "use inbound and outbound chains to filter router ports and links")
         }
         if !port.allowed.isEmpty, port.security.isEmpty {
             problem(
-                "has allowed addresses and is in no security group",
-                "name its groups in its own security, or leave allowed out")
+                "has allowed addresses, but no security group",
+                "set security on the port itself, or remove allowed")
         }
     }
 }

@@ -21,7 +21,7 @@ extension TenantDefaults: OperatorObject {
             .dictionary(
                 .choice, .number(1...TenantSettings.largestLimit),
                 known: TenantSettings.Limit.allCases.filter { $0.standard != nil }.map(\.rawValue)),
-            "Limits of tenants that don't set them"
+            "Default quotas for tenants that don't set their own"
         )
         .inAPI("limits").always()
         .planned { defaults in
@@ -35,7 +35,7 @@ extension TenantDefaults: OperatorObject {
 
     package func check(in topology: Topology, _ found: inout [Problem]) {
         if name != TenantDefaults().name {
-            found.add(key, "would have no effect", remedy: "name it default, or set limits of one tenant")
+            found.add(key, "would have no effect", remedy: "name it default, or set limits on a single tenant")
         }
     }
 }

@@ -91,13 +91,13 @@ extension TenantSettings: OperatorObject {
     package static let fields: [Field] = [
         Field(
             "limits", \.limits, .dictionary(.choice, .number(1...largestLimit), known: Limit.allCases.map(\.rawValue)),
-            "The tenant's share of objects, flows and connections"
+            "Tenant quotas for objects, flows and connections"
         )
         .written { $1 == .api || !$0.limits.isEmpty || $0.lifetimes.isEmpty }.planned { $0.lines("limits", unit: "") },
         Field(
             "lifetimes", \.lifetimes,
             .dictionary(.choice, .seconds(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
-            "Seconds that a connection is kept after its last packet"
+            "Idle timeouts of connections, in seconds"
         )
         .always(in: .api).planned { $0.lines("lifetimes", unit: " s") },
     ]

@@ -182,9 +182,9 @@ extension TranslationRule: Record {
     package static let blank = TranslationRule(id: "", action: .accept)
     package static let spelling = Spelling("TranslationRule")
     package static let fields: [Field] = [
-        Field("id", \.id, .name, "Name in reports").usually("its position in the list"),
-        Field("match", \.condition, Condition.inRule, "The connections that it is for").inline().usually("all"),
-        Field("action", \.action, actions, "Their translation").required(),
+        Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
+        Field("match", \.condition, Condition.inRule, "Connections that the rule matches").inline().usually("all"),
+        Field("action", \.action, actions, "NAT action for matching connections").required(),
     ]
 
     private static let actions = Form<Action>.described(
@@ -199,10 +199,10 @@ extension FloatingAddress: Record {
     package static let blank = FloatingAddress(.blank, target: .blank)
     package static let spelling = Spelling("FloatingAddress", short: "target")
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "The address that others see").required().only(in: .api),
-        Field("target", \.target, .address, "The machine's own address").required(),
-        Field("port", \.port, .optional(.name), "The router's port towards the others").usually(
-            "the port whose network has the address"
+        Field("address", \.address, .address, "The floating (external) IP address").required().only(in: .api),
+        Field("target", \.target, .address, "Internal IP address of the workload").required(),
+        Field("port", \.port, .optional(.name), "Router port that faces the external network").usually(
+            "the port whose network contains the address"
         ).mentioning(.ownPort),
     ]
 

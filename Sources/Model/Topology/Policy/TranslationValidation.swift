@@ -7,14 +7,14 @@ extension Topology {
         let translation = router.translation
         if translation.rules.count > Translation.rulesPerRouter {
             found.add(
-                router.path, "has \(translation.rules.count) nat rules, \(Translation.rulesPerRouter) at most",
+                router.path, "has \(translation.rules.count) nat rules, but the limit is \(Translation.rulesPerRouter)",
                 remedy: "use ranges and address groups")
         }
         var ids: Set<String> = []
         for rule in translation.rules {
             let name = "\(router.path) nat rule \(rule.id)"
             if !ids.insert(rule.id).inserted {
-                found.add(name, "is there twice", remedy: "give each rule of a router an id of its own")
+                found.add(name, "appears twice", remedy: "give each NAT rule of the router a unique id")
             }
             check(rule, name, router.path.tenant, &found)
         }
@@ -33,8 +33,8 @@ extension Topology {
         ]
         for (field, isUsed) in unstable where isUsed {
             problem(
-                "asks for \(field), in which packets of one connection differ",
-                "leave it out, and let a filter decide about it")
+                "matches on \(field), which varies between packets of a connection",
+                "remove it, or match on it in a rule chain")
         }
         var isSource = false
         switch rule.action {
@@ -50,12 +50,12 @@ extension Topology {
             let ip = condition.ipProtocol
             let carriers = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp]
             if target.ports != nil, ip == nil || ip?.isInverted == true || !carriers.contains(ip?.value ?? 0) {
-                problem("translates ports without a protocol that has them", "set protocol: tcp, udp or sctp")
+                problem("rewrites ports without a protocol that has them", "set protocol: tcp, udp or sctp")
             }
         }
         if !isSource, condition.outPorts != nil || condition.outPortGroup != nil {
             problem(
-                "asks where a packet leaves, which is not known before its destination is",
+                "matches on the output port, which is not known until after DNAT",
                 "leave outPort out of dnat rules")
         }
     }
@@ -64,7 +64,7 @@ extension Topology {
         if ports.first > ports.last {
             problem("range \(ports) ends before it begins", "write \(ports.last)-\(ports.first)")
         } else if ports.first == 0 {
-            problem("port 0 isn't valid", "begin at 1")
+            problem("port 0 isn't valid", "use 1 to 65535")
         }
     }
 
@@ -77,11 +77,11 @@ extension Topology {
                 "range \(target.first)-\(target.last) ends before it begins", "write \(target.last)-\(target.first)")
         } else if target.count > TranslationTarget.addressesPerTarget {
             problem(
-                "has more than \(TranslationTarget.addressesPerTarget) addresses to translate to",
+                "has more than \(TranslationTarget.addressesPerTarget) NAT addresses",
                 "use fewer, or several rules")
         }
         for address in [target.first, target.last] where !isHost(address) {
-            problem("\(address) isn't a valid machine address", "name addresses that machines can have")
+            problem("\(address) isn't a valid host address", "use a unicast address")
             break
         }
         let families = Set(
@@ -89,7 +89,7 @@ extension Topology {
         if !families.isEmpty, !families.contains(target.first.family) {
             problem(
                 "translates \(target.first.family == .ipv4 ? "IPv6 to IPv4" : "IPv4 to IPv6")",
-                "name addresses of the family that the rule is for")
+                "use addresses of the family that the rule matches")
         }
         if let ports = target.ports { check(ports, problem) }
     }
@@ -107,8 +107,8 @@ extension Topology {
         let list = router.translation.floating
         if list.count > Translation.floatingPerRouter {
             found.add(
-                router.path, "has \(list.count) floating addresses, \(Translation.floatingPerRouter) at most",
-                remedy: "spread the machines over several routers")
+                router.path, "has \(list.count) floating IPs, but the limit is \(Translation.floatingPerRouter)",
+                remedy: "spread the workloads over several routers")
         }
         if list.isEmpty { return }
         let own = ports(of: router.path)
@@ -120,19 +120,19 @@ extension Topology {
         var addresses: Set<IPAddress> = []
         var targets: Set<FloatingAddress> = []
         for floating in list {
-            let name = "\(router.path) floating address \(floating.address)"
+            let name = "\(router.path) floating IP \(floating.address)"
             func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
             if !addresses.insert(floating.address).inserted {
-                problem("is there twice", "let it stand for one machine")
+                problem("appears twice", "map each floating IP to one workload")
             }
             if floating.address.family != floating.target.family {
-                problem("stands for \(floating.target), of the other family", "use IPv4 with IPv4, IPv6 with IPv6")
+                problem("maps to \(floating.target), which is in a different address family", "use IPv4 with IPv4, IPv6 with IPv6")
             }
             for address in [floating.address, floating.target] where !isHost(address) {
-                problem("\(address) isn't a valid machine address", "name addresses that machines can have")
+                problem("\(address) isn't a valid host address", "use a unicast address")
             }
             if let holder = holders[floating.address] {
-                problem("is the router's own, of port \(holder.path)", "use another, or a dnat rule")
+                problem("is already the address of router port \(holder.path)", "use another address, or a dnat rule")
             }
             let near = index.first(containing: floating.address).map { networks[$0].port }
             if let port = floating.port {
@@ -143,13 +143,13 @@ extension Topology {
                 }
             } else if near == nil {
                 problem(
-                    "is in no network of the router", "set the router's external port, as in port: uplink")
+                    "is not in any network of the router", "set the router's external port, as in port: uplink")
             }
             // A machine can have only one source address per router port.
             let seen = FloatingAddress(
                 floating.target, target: floating.target, port: floating.port ?? near?.path.name)
             if !targets.insert(seen).inserted {
-                problem("\(floating.target) has another floating address there", "give each machine one for each port")
+                problem("\(floating.target) already has a floating IP on that port", "give each workload one floating IP per router port")
             }
         }
         checkSourceTargets(of: router, &found)
@@ -168,8 +168,8 @@ extension Topology {
                 for (id, target) in targets
                 where target.first <= address && address <= target.last && target.first.family == address.family {
                     found.add(
-                        "\(router.path) floating address \(text)", "nat rule \(id) translates sources to it",
-                        remedy: "take it out of \(target), or drop it here")
+                        "\(router.path) floating IP \(text)", "nat rule \(id) uses it for SNAT",
+                        remedy: "exclude it from \(target), or remove the floating IP")
                 }
             }
         }
@@ -190,7 +190,7 @@ extension Router {
             ),
         ]
         return lists.first { $0.1 > 2 * $0.2 }.map {
-            Problem(path, "has \($1) \($0), \($2) at most", remedy: "use fewer, or several routers")
+            Problem(path, "has \($1) \($0), but the limit is \($2)", remedy: "use fewer, or several routers")
         }
     }
 }

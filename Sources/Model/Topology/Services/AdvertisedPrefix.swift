@@ -32,14 +32,14 @@ extension AdvertisedPrefix: Record {
     package static let blank = AdvertisedPrefix(.all(.ipv6))
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("prefix", \.prefix, .network, "/16 to /126; machines make addresses of a /64 only").identifyingItem()
+        Field("prefix", \.prefix, .network, "IPv6 prefix to advertise, /16 to /126. SLAAC requires a /64").identifyingItem()
             .usually(
-                "the bridge's"),
-        Field("router", \.isRouted, .flag, "The bridge's router is the default gateway"),
+                "the bridge's IPv6 subnet"),
+        Field("router", \.isRouted, .flag, "Advertises the bridge's router as the default gateway"),
         Field("dns", \.nameServers, .list(.address), "IPv6 name servers; 8 at most").usually("the bridge's `dns`"),
         Field("search", \.search, .list(.domain), "Search domains; 8 at most").usually("the bridge's `dns`"),
-        Field("mtu", \.mtu, .optional(.number(1280...65_535)), "MTU of the machines").usually("what tunnels leave"),
-        Field("lifetime", \.lifetime, .seconds(lifetimes), "Seconds that addresses last"),
+        Field("mtu", \.mtu, .optional(.number(1280...65_535)), "MTU of the workloads").usually("the overlay MTU"),
+        Field("lifetime", \.lifetime, .seconds(lifetimes), "Lifetime of the addresses, in seconds"),
     ]
 
     private static func networks(_ scope: Scope) -> [Prefix] {
@@ -66,8 +66,8 @@ extension Topology {
     func checkAdvertised(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.advertised.count > AdvertisedPrefix.perBridge {
             found.add(
-                bridge.path, "advertises \(bridge.advertised.count) networks, \(AdvertisedPrefix.perBridge) at most",
-                remedy: "draw another bridge")
+                bridge.path, "advertises \(bridge.advertised.count) networks, but the limit is \(AdvertisedPrefix.perBridge)",
+                remedy: "add another bridge")
         }
         let overlaps = PrefixIndex(bridge.advertised.map(\.prefix)).firstOverlaps
         for (place, one) in bridge.advertised.enumerated() {
@@ -76,23 +76,23 @@ extension Topology {
             if one.prefix.family != .ipv6 || !(16...126).contains(one.prefix.length) || one.prefix.address.isMulticast
                 || one.prefix.address.v6?.isLinkLocal == true
             {
-                problem("is no IPv6 network of machines", "use a network such as fd00:1::/64")
+                problem("is not a usable IPv6 subnet", "use a network such as fd00:1::/64")
             }
             if overlaps[place] < place {
-                problem("overlaps another", "name each network once")
+                problem("overlaps another prefix", "list each prefix once")
             }
             if let mtu = one.mtu, !(1280...65_535).contains(mtu) { problem("mtu is \(mtu)", "use 1280 to 65535") }
             if !AdvertisedPrefix.lifetimes.contains(one.lifetime) {
                 problem("lifetime is \(one.lifetime) s", "use an hour to a year")
             }
             if one.nameServers.contains(where: { $0.family != .ipv6 }) {
-                problem("names a server of names by IPv4", "name it by IPv6, or by dhcp")
+                problem("has an IPv4 name server", "use an IPv6 address, or set the server under dhcp")
             }
             if one.nameServers.count > AdvertisedPrefix.entries || one.search.count > AdvertisedPrefix.entries {
-                problem("names too many servers or domains", "use up to \(AdvertisedPrefix.entries)")
+                problem("has too many name servers or search domains", "use up to \(AdvertisedPrefix.entries)")
             }
             if let domain = one.search.first(where: { DHCPSubnet.domain($0) == nil }) {
-                problem("search \"\(domain)\" is no domain", "write one such as example.com")
+                problem("search \"\(domain)\" is not a valid domain", "write one such as example.com")
             }
         }
     }

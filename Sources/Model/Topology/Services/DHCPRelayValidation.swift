@@ -22,12 +22,12 @@ extension Topology {
                 problem("dhcpRelay lists \(server) twice", "list each server once")
             } else if !server.isRoutableUnicast {
                 problem(
-                    "dhcpRelay \(server) can't be routed", "use the server's own address, not a group or link-local one"
+                    "dhcpRelay \(server) can't be routed", "use the server's unicast address, not a multicast or link-local address"
                 )
             } else if port.addresses.contains(where: { $0.network.contains(server) }) {
                 problem(
                     "dhcpRelay \(server) is in the port's own network",
-                    "remove it: a server there hears clients without a relay")
+                    "remove it: a server in that network needs no relay")
             } else if !port.addresses.contains(where: { $0.address.family == server.family }) {
                 problem(
                     "dhcpRelay \(server) needs an \(server.family == .ipv4 ? "IPv4" : "IPv6") address of the port",

@@ -6,22 +6,22 @@ extension DHCPSubnet: Record {
     package static let blank = DHCPSubnet(.all(.ipv4))
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("subnet", \.subnet, .network, "The network").usually("the bridge's").identifyingItem(),
+        Field("subnet", \.subnet, .network, "Subnet to serve").usually("the bridge's subnet").identifyingItem(),
         Field("range", \.ranges, .list(range), "Addresses to lease; 65,536 at most, an IPv6 range within one /64"),
-        Field("hosts", \.hosts, .list(host), "Fixed addresses; 1024 at most"),
-        Field("server", \.server, .optional(.address), "IPv4: source of answers").usually("the router, else the first"),
+        Field("hosts", \.hosts, .list(host), "Static leases; 1024 at most"),
+        Field("server", \.server, .optional(.address), "IPv4: source address of DHCP replies").usually("the router, or else the first address"),
         Field("router", \.router, .optional(.address), "IPv4: default gateway").usually("the router on the bridge"),
         Field("dns", \.nameServers, .list(.address), "Name servers; 16 at most").usually("the bridge's `dns`"),
-        Field("domain", \.domain, .optional(.domain), "Domain of the machines").usually("the bridge's `dns`"),
+        Field("domain", \.domain, .optional(.domain), "Domain of the workloads").usually("the bridge's `dns`"),
         Field("search", \.search, .list(.domain), "Search domains; 16 at most"),
         Field("ntp", \.timeServers, .list(.address), "Time servers; 16 at most"),
-        Field("mtu", \.mtu, .optional(.number(576...9000)), "IPv4: MTU of the machines").usually("what tunnels leave"),
-        Field("lease", \.lease, .seconds(leases), "Seconds that a lease lasts"),
-        Field("routes", \.routes, .list(route), "IPv4: further routes; 16 at most"),
-        Field("bootFile", \.bootFile, .optional(file), "Network boot: a file, for IPv6 a URL"),
-        Field("bootServer", \.bootServer, .optional(.address), "Network boot by IPv4: the server"),
-        Field("options", \.options, optionList, "Other options, 1 to 254"),
-        Field("stateless", \.isStateless, .flag, "IPv6: everything but addresses"),
+        Field("mtu", \.mtu, .optional(.number(576...9000)), "IPv4: MTU of the workloads").usually("the overlay MTU"),
+        Field("lease", \.lease, .seconds(leases), "Lease time in seconds"),
+        Field("routes", \.routes, .list(route), "IPv4: additional static routes; 16 at most"),
+        Field("bootFile", \.bootFile, .optional(file), "Network boot: file name, or a URL for IPv6"),
+        Field("bootServer", \.bootServer, .optional(.address), "IPv4: network boot server"),
+        Field("options", \.options, optionList, "Additional DHCP options, with codes 1 to 254"),
+        Field("stateless", \.isStateless, .flag, "IPv6: stateless DHCPv6, which provides options but no addresses"),
     ]
 
     static let range = Form<DHCPRange>.described("10.0.1.100-10.0.1.199") { DHCPRange($0) }

@@ -15,9 +15,9 @@ package struct Metadata: Sendable, Equatable {
     var bytes: Int { sshKeys.reduce(userData?.utf8.count ?? 0) { $0 + $1.utf8.count } }
 
     static let hidden = "# hidden"
-    static let keys = Form<[String]>.list(key).refusing("has more than 16 keys", "name fewer") { $0.items.count > 16 }
+    static let keys = Form<[String]>.list(key).refusing("has more than 16 keys", "remove some") { $0.items.count > 16 }
     static let text = Form<String>.string.showing("text of up to 16 KiB")
-        .refusing("is longer than 16 KiB", "let it fetch the rest by #include") { $0.text?.utf8.count ?? 0 > 16_384 }
+        .refusing("is longer than 16 KiB", "use #include to fetch the rest") { $0.text?.utf8.count ?? 0 > 16_384 }
 
     /// A key from a file or a block of YAML ends with a line break.
     private static let key = Form<String>.described("a line of authorized_keys") { text in

@@ -103,18 +103,18 @@ extension Mirror: TenantObject, OwnableObject {
         Field("enabled", \.isEnabled, .flag, "A disabled mirror copies nothing").always(in: .api),
         Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required().mentioning(
             .path),
-        Field("direction", \.direction, .choice, "Of ports: into the device, out of it, or both").always(),
-        Field("to", \.target, targets, "The receiver of the copies").required().mentioning(.path),
-        Field("length", \.length, .optional(.number(lengths)), "Bytes of each frame; userspace engine, not `ipfix`")
+        Field("direction", \.direction, .choice, "For source ports: mirror packets that enter the device, leave it, or both").always(),
+        Field("to", \.target, targets, "Destination of the mirrored packets").required().mentioning(.path),
+        Field("length", \.length, .optional(.number(lengths)), "Truncates each frame to this many bytes. Userspace datapath only; not for `ipfix`")
             .usually("all"),
-        Field("limit", \.limit, .optional(.limit).or("0", nil), "Limit for all copies of one host; 0: none")
+        Field("limit", \.limit, .optional(.limit).or("0", nil), "Rate limit for mirrored traffic per host; 0 means unlimited")
             .planned { [("limit", $0.limit?.text ?? "")] },
-        Field("sample", \.sample, .optional(.number(samples)), "One of so many packets").usually("1; 100 with `ipfix`"),
-        Field("idle", \.times.idle, .seconds(RecordTimes.range), "`ipfix`: seconds until a silent flow is reported")
+        Field("sample", \.sample, .optional(.number(samples)), "Sampling rate: mirrors one in this many packets").usually("1; 100 with `ipfix`"),
+        Field("idle", \.times.idle, .seconds(RecordTimes.range), "`ipfix`: seconds until an idle flow is exported")
             .written { $1 == .api ? $0.target.isRecord : $0.times.idle != RecordTimes().idle },
-        Field("active", \.times.active, .seconds(RecordTimes.range), "`ipfix`: seconds until a busy flow is reported")
+        Field("active", \.times.active, .seconds(RecordTimes.range), "`ipfix`: seconds until an active flow is exported")
             .written { $1 == .api ? $0.target.isRecord : $0.times.active != RecordTimes().active },
-        Field("match", \.conditions, .records(), "One has to hold; 64 at most, without `state` and `direction`")
+        Field("match", \.conditions, .records(), "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed")
             .usually("all packets").planned {
                 zip(1..., $0.conditions).map { ("match \($0)", $1.value(.manifest).words()) }
             },
@@ -211,10 +211,10 @@ extension Topology {
         if mirror.sources.isEmpty { problem("copies nothing", "set from: [bridge/port]") }
         if mirror.sources.count > Mirror.mostSources {
             problem(
-                "has \(mirror.sources.count) sources, \(Mirror.mostSources) at most", "name devices, or make several")
+                "has \(mirror.sources.count) sources, but the limit is \(Mirror.mostSources)", "mirror whole devices, or create several mirrors")
         }
         if mirrors.count(of: mirror.path.tenant) > Mirror.perTenant {
-            problem("is one of more than \(Mirror.perTenant)", "delete unused mirrors")
+            problem("exceeds the limit of \(Mirror.perTenant) mirrors per tenant", "delete unused mirrors")
         }
         checkMatch(mirror.conditions, of: name, mirror.path.tenant, most: Mirror.mostConditions, &found)
         if let length = mirror.length, !Mirror.lengths.contains(length) {
@@ -225,7 +225,7 @@ extension Topology {
             problem("limit is \(limit.text)", "use 64k to 400G")
         }
         if let sample = mirror.sample, !Mirror.samples.contains(sample) {
-            problem("sample is \(sample)", "use 1 to \(Mirror.samples.upperBound): of so many packets one")
+            problem("sample is \(sample)", "use 1 to \(Mirror.samples.upperBound), to mirror one in that many packets")
         }
         for (name, seconds) in [("idle", mirror.times.idle), ("active", mirror.times.active)]
         where !Mirror.RecordTimes.range.contains(seconds) {
@@ -246,27 +246,27 @@ extension Topology {
             if !isHost || port == 0 {
                 problem(
                     "\(address) port \(port) isn't a valid collector address",
-                    "name the collector and its port, such as 4739")
+                    "specify the collector's address and port, such as 4739")
             }
         case .port(let path):
             guard let port = ports[path] else {
                 found.add(
                     name, "goes to port \(path), which does not exist",
-                    remedy: "create it, or name another", missingPort: path)
+                    remedy: "create it, or specify another", missingPort: path)
                 break
             }
             if port.kind == .router || port.isMonitor {
-                problem("goes to port \(path) of a router", "name a port of a bridge")
+                problem("goes to port \(path) of a router", "use a bridge port")
             } else if case .peer = port.attachment {
-                problem("goes to port \(path), which is a link", "name a port that a machine is at")
+                problem("goes to port \(path), which is a link", "use a workload port")
             } else if port.segment != nil {
                 problem(
-                    "goes to port \(path), which leads to a network outside by one port of several",
-                    "name the port of a machine")
+                    "goes to port \(path), which is in an Ethernet segment",
+                    "use a workload port")
             } else if ports.served.isService(path) {
                 problem(
-                    "goes to port \(path), which traffic goes through as a service",
-                    "name another: copies would come back as somebody's traffic")
+                    "goes to port \(path), which is a service function in a service chain",
+                    "use another port: mirrored packets would return as workload traffic")
             }
         case .gre(let address, _), .erspan(let address, _):
             if address.isMulticast || address.bits >> 24 == 127 || address.bits >> 24 == 0 || address.bits == .max {
@@ -277,7 +277,7 @@ extension Topology {
                 host.tunnelAddresses.contains { zones[$0.key]?.encapsulation == .gre && $0.value == IPAddress(address) }
             }.map(\.name).sorted().first
             if case .gre = mirror.target, let near {
-                problem("goes by gre to \(address), host \(near), which has tunnels by GRE", "use erspan")
+                problem("sends GRE to \(address), but host \(near) uses that address for GRE tunnels", "use erspan")
             }
         }
     }
@@ -288,14 +288,14 @@ extension Topology {
     ) {
         if conditions.count > most {
             found.add(
-                name, "has \(conditions.count) conditions, \(most) at most",
-                remedy: "use networks and ranges, or make several")
+                name, "has \(conditions.count) conditions, but the limit is \(most)",
+                remedy: "combine conditions by using networks and ranges")
         }
         for (place, condition) in conditions.enumerated() {
             check(condition, "\(name) match \(place + 1)", tenant, &found)
             if condition.readsState {
                 found.add(
-                    "\(name) match \(place + 1)", "asks for connections, which filters know",
+                    "\(name) match \(place + 1)", "matches on connection state, which only rule chains track",
                     remedy: "leave out state and direction")
             }
         }

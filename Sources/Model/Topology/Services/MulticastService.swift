@@ -17,10 +17,10 @@ extension MulticastService: Record {
     package static let blank = MulticastService()
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("querier", \.asks, .flag, "Queries machines for their groups while no router does").always(),
+        Field("querier", \.asks, .flag, "Sends IGMP and MLD queries when no multicast router does").always(),
         Field(
             "unknown", \.floodsUnknown, .words([("drop", false), ("flood", true)]),
-            "Groups without members go to multicast routers only, or to all"
+            "Traffic to groups without members: `drop` sends it only to multicast routers, `flood` to all ports"
         ).always(),
     ]
 }

@@ -30,12 +30,12 @@ extension NameService: Record {
     package static let blank = NameService(domain: "")
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("domain", \.domain, .domain, "The end of all names, up to 128 letters").usually("`TENANT.internal`"),
-        Field("forward", \.resolvers, .list(.address), "Servers for other names; 4 at most").changed(by: .operatorsSet)
-            .usually("behind `outside`, the host's"),
-        Field("server", \.servers, .list(.address), "Addresses that answer, one in each network; 4 at most").usually(
-            "the router's"),
-        Field("ttl", \.lifetime, .seconds(lifetimes), "Seconds that answers may be cached"),
+        Field("domain", \.domain, .domain, "Domain suffix of workload names, up to 128 characters").usually("`TENANT.internal`"),
+        Field("forward", \.resolvers, .list(.address), "Upstream DNS servers for all other names; 4 at most").changed(by: .operatorsSet)
+            .usually("with host egress, the host's resolvers"),
+        Field("server", \.servers, .list(.address), "Addresses of the built-in DNS server, one per subnet; 4 at most").usually(
+            "the router's addresses"),
+        Field("ttl", \.lifetime, .seconds(lifetimes), "TTL of DNS records, in seconds"),
     ]
 
     package mutating func finish(_ given: Value, _ scope: Scope) {
@@ -47,13 +47,13 @@ extension Topology {
     func check(_ service: NameService, of bridge: Bridge, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String) { found.add("\(bridge.path) dns", reason, remedy: remedy) }
         if DHCPSubnet.domain(service.domain) == nil || service.domain.utf8.count > 128 {
-            problem("domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 letters")
+            problem("domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 characters")
         }
         if service.resolvers.count > NameService.entries {
-            problem("forwards to \(service.resolvers.count) servers, \(NameService.entries) at most", "name fewer")
+            problem("forwards to \(service.resolvers.count) servers, but the limit is \(NameService.entries)", "remove some")
         }
         if let other = service.resolvers.first(where: { !isHost($0) }) {
-            problem("forwards to \(other)", "name the address of a server of names")
+            problem("forwards to \(other)", "use the unicast address of a DNS server")
         }
         if !NameService.lifetimes.contains(service.lifetime) {
             problem("ttl is \(service.lifetime) s", "use up to \(NameService.lifetimes.upperBound)")
@@ -61,22 +61,22 @@ extension Topology {
         let networks = bridge.subnets + bridge.dhcp.map(\.subnet)
         if service.servers.count > NameService.entries {
             problem(
-                "answers at \(service.servers.count) addresses, \(NameService.entries) at most", "name one in a network"
+                "has \(service.servers.count) server addresses, but the limit is \(NameService.entries)", "use one address per subnet"
             )
         }
         for (place, server) in service.servers.enumerated() {
             guard isHost(server), let network = networks.first(where: { $0.contains(server) }),
                 server != network.address
             else {
-                problem("server \(server) is no address of the bridge's networks", "use a free address in one of them")
+                problem("server \(server) is not a usable address in the bridge's subnets", "use a free address in one of them")
                 continue
             }
             if let other = service.servers[..<place].first(where: { network.contains($0) }) {
-                problem("servers \(other) and \(server) are both in \(network)", "name one in a network")
+                problem("servers \(other) and \(server) are both in \(network)", "use one address per subnet")
             }
         }
         if bridge.subnets.isEmpty, bridge.dhcp.isEmpty {
-            problem("has no network to answer in", "give the bridge a subnet")
+            problem("has no subnet to serve", "give the bridge a subnet")
         }
     }
 }

@@ -51,13 +51,13 @@ extension PortQuality: Record {
     package static let blank = PortQuality()
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("egress", \.egress, .optional(.limit), "The most that the machine may send"),
+        Field("egress", \.egress, .optional(.limit), "Rate limit for traffic that the workload sends"),
         burst("egress", \.egress),
-        Field("ingress", \.ingress, .optional(.limit), "The most that it may get"),
+        Field("ingress", \.ingress, .optional(.limit), "Rate limit for traffic that the workload receives"),
         burst("ingress", \.ingress),
-        Field("guarantee", \.guarantee, .optional(.rate), "It may send this much to other hosts, whatever others send"),
-        Field("dscp", \.dscp, .optional(.number(0...63)), "Mark of its packets, in tunnels too").usually(
-            "its own; 0 in tunnels"),
+        Field("guarantee", \.guarantee, .optional(.rate), "Guaranteed minimum bandwidth from the workload to other hosts"),
+        Field("dscp", \.dscp, .optional(.number(0...63)), "DSCP value set on the workload's packets and their tunnel headers").usually(
+            "unchanged; 0 in tunnel headers"),
     ]
 
     private static func burst(_ name: String, _ limit: WritableKeyPath<PortQuality, RateLimit?>) -> Field {
@@ -67,7 +67,7 @@ extension PortQuality: Record {
             text(UInt64($0), 1024)
         }
         return Field(
-            name + "Burst", Form<UInt32?>.optional(bytes), "Bytes that pass at once after a pause",
+            name + "Burst", Form<UInt32?>.optional(bytes), "Burst size of the rate limit, in bytes",
             get: { $0[keyPath: limit]?.burst }, set: { $0[keyPath: limit]?.burst = $1 }
         ).needs(name).usually("0.1 s of the rate, at least 1M")
     }
@@ -129,8 +129,8 @@ extension Topology {
 
     func check(_ quality: PortQuality, of port: Port, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String) { found.add("\(port.path) qos", reason, remedy: remedy) }
-        if port.kind == .router { problem("isn't supported on a router's port", "set it on a machine's port") }
-        if case .peer = port.attachment { problem("isn't supported on a link", "set it on a machine's port") }
+        if port.kind == .router { problem("isn't supported on a router's port", "set it on a workload port") }
+        if case .peer = port.attachment { problem("isn't supported on a link", "set it on a workload port") }
         for (name, limit) in [("egress", quality.egress), ("ingress", quality.ingress)] {
             guard let limit else { continue }
             if !RateLimit.rates.contains(limit.kilobits) {
@@ -145,7 +145,7 @@ extension Topology {
             if let limit = quality.egress, limit.kilobits < guarantee {
                 problem(
                     "guarantee is more than egress",
-                    "let it send \(PortQuality.text(UInt64(guarantee) * 1000, 1000)), or promise less")
+                    "raise egress to \(PortQuality.text(UInt64(guarantee) * 1000, 1000)), or lower the guarantee")
             }
         }
         if let dscp = quality.dscp, dscp > 63 { problem("dscp is \(dscp)", "use 0 to 63") }
@@ -173,9 +173,15 @@ extension Topology {
             if promised > most {
                 found.add(
                     host,
-                    "promises \(PortQuality.text(promised * 1000, 1000)) to its machines, of \(PortQuality.text(UInt64(rate) * 1000, 1000))",
+                    """
+                    guarantees \(PortQuality.text(promised * 1000, 1000)) to its workloads, out of \
+                    \(PortQuality.text(UInt64(rate) * 1000, 1000))
+                    """,
                     remedy:
-                        "leave a tenth to all others: promise \(PortQuality.text(most * 1000, 1000)) at most (guarantee of qos), or move machines"
+                        """
+                        leave 10% for other traffic: limit qos guarantees to \(PortQuality.text(most * 1000, 1000)) \
+                        in total, or move workloads
+                        """
                 )
             }
         }

@@ -49,24 +49,24 @@ extension ServiceHop: Record {
     package static let fields: [Field] = [
         Field(
             "through", Form<[PortPath]>.list(.port),
-            "The service's port, or two: the machine's side, then the network's",
+            "Port of the service function, or two ports: the workload side, then the network side",
             get: \.ports, set: { ($0.near, $0.far) = ($1.first ?? $0.near, $1.last ?? $0.far) }
         ).required().mentioning(.path),
-        Field("vlan", \.vlan, .number(1...4094), "Tag of the frames on their way there and back").usually(""),
-        Field("direction", \.direction, .choice, "`in`: what the machine sends. `out`: what it gets").always(in: .api),
+        Field("vlan", \.vlan, .number(1...4094), "VLAN tag of frames sent to and from the service function").usually(""),
+        Field("direction", \.direction, .choice, "`in`: traffic that the workload sends. `out`: traffic that it receives").always(in: .api),
         Field(
             "fail", \.isOpen, .words([("open", true), ("closed", false)]),
-            "While it is down, packets bypass it or are dropped"
+            "While the service function is down, packets bypass it (`open`) or are dropped (`closed`)"
         ).always(in: .api),
-        Field("match", \.conditions, .records(), "One has to hold; 64 at most, without `state` and `direction`")
+        Field("match", \.conditions, .records(), "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed")
             .usually("all packets"),
     ]
 
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
         guard let count = given["through"]?.items.count, !(1...2).contains(count) else { return }
         throw Mistake(
-            "through names \(count) ports",
-            "name the service's port, or the one on the machine's side and the one on the network's", at: "through")
+            "through lists \(count) ports",
+            "list the service function's port, or its workload-side and network-side ports", at: "through")
     }
 
     var text: String {
@@ -84,20 +84,20 @@ extension Topology {
             found.add(name, reason, remedy: remedy, missingPort: missingPort)
         }
         if port.kind == .router || port.isMonitor {
-            problem("aren't supported on a router's port", "set them on a machine's port")
+            problem("aren't supported on a router's port", "set them on a workload port")
         }
-        if case .peer = port.attachment { problem("aren't supported on a link", "set them on a machine's port") }
+        if case .peer = port.attachment { problem("aren't supported on a link", "set them on a workload port") }
         if case .trunk = port.vlan {
             problem(
-                "aren't supported on a trunk", "give each VLAN a port of its own, or have the trunk's machine do it")
+                "aren't supported on a trunk", "use a separate port for each VLAN, or redirect traffic inside the workload")
         }
         if port.services.count > ServiceHop.mostPerPort {
-            problem("are \(port.services.count), \(ServiceHop.mostPerPort) at most", "combine some of the services")
+            problem("have \(port.services.count) entries, but the limit is \(ServiceHop.mostPerPort)", "combine some of the services")
         }
         for (place, hop) in port.services.enumerated() {
             if port.services[..<place].contains(where: { $0.isSameService(as: hop) }) {
                 problem(
-                    "goes through the same ports as one before", "give it a vlan of its own, or make one of both", place
+                    "goes through the same ports as an earlier entry", "give it a different vlan, or merge the two entries", place
                 )
             }
             if hop.vlan > 4094 { problem("has vlan \(hop.vlan)", "use 1 to 4094", place) }
@@ -107,25 +107,25 @@ extension Topology {
             for path in hop.ports {
                 guard let service = ports[path] else {
                     problem(
-                        "goes through \(path), which does not exist", "create it, or name another", place,
+                        "goes through \(path), which does not exist", "create it, or specify another", place,
                         missingPort: path)
                     continue
                 }
                 if mirrors.values.contains(where: { $0.target.port == path }) {
                     problem(
                         "goes through \(path), which a mirror sends copies to",
-                        "give one of them another port: copies would come back as the port's traffic", place)
+                        "give one of them another port: mirrored packets would return as the port's traffic", place)
                 }
                 if path == port.path {
-                    problem("goes through the port itself", "name the port of the service", place)
+                    problem("goes through the port itself", "use the port of the service function", place)
                 } else if service.kind == .router || service.isMonitor {
-                    problem("goes through \(path), a router's port", "name a port of a bridge", place)
+                    problem("goes through \(path), a router's port", "use a bridge port", place)
                 } else if case .peer = service.attachment {
-                    problem("goes through \(path), which is a link", "name a port that a machine is at", place)
+                    problem("goes through \(path), which is a link", "use a workload port", place)
                 } else if !service.services.isEmpty {
                     problem(
-                        "goes through \(path), which goes through services itself",
-                        "list all services here, in their order", place)
+                        "goes through \(path), which has its own service chain",
+                        "list all service functions here, in order", place)
                 }
                 let uses = ports.served.sharing(path, hop.vlan)
                 let tag = hop.vlan == 0 ? " without a vlan" : " with vlan \(hop.vlan)"
@@ -138,10 +138,10 @@ extension Topology {
                 } else if Set(uses.keys.map(\.vlan)).count > 1 {
                     problem(
                         "goes through \(path)\(tag), as ports of another VLAN do",
-                        "give each VLAN a vlan of its own there: the tag identifies returning traffic", place)
+                        "use a different service vlan for each VLAN: the tag identifies returning traffic", place)
                 } else if uses.count > 1 {
                     problem(
-                        "goes through \(path)\(tag), where others come back by another port",
+                        "goes through \(path)\(tag), which other service chains pair with a different port",
                         "give it a vlan of its own, or the same two ports", place)
                 }
                 if uses.values.reduce(0, +) > ServiceHop.mostSharing {
