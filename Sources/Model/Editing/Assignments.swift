@@ -9,13 +9,17 @@ package enum Assignments {
     /// Values by their paths. An empty value is `null`, and a list may be given by repeating its key.
     package static func fields(_ words: [String], among keys: [Key]) throws -> Value {
         var fields: Value = [:]
+        var paths: [FieldPath] = []
         for word in words {
-            guard let (name, text) = split(word) else {
+            guard let (spelling, text) = split(word) else {
                 throw MachineError(
                     .invalid, word.prefix(40), "is not KEY=VALUE",
                     "the keys are: \(keys.map(\.name).joined(separator: ", "))")
             }
-            let key = try FieldPath(name, among: keys).key
+            let path = try FieldPath(spelling, among: keys)
+            let earlier = paths.first(where: path.isSamePlace)
+            if earlier == nil { paths.append(path) }
+            let (name, key) = ((earlier ?? path).text, path.key)
             let value = try value(text, of: key, named: name)
             if fields[name] != nil, key?.shape != .list {
                 throw MachineError(.invalid, name, "is given twice", "leave out one of them")

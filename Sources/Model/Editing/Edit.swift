@@ -27,7 +27,7 @@ package struct Edit: Sendable {
             .init("kind", .string(values: ObjectKind.editable.map(\.name)), required: true, "The kind of object."),
             .init(
                 "name", .string(), required: true,
-                "The object. For an existing one, a unique end of its name is enough."),
+                "The object. For an existing one, a unique suffix of its name is enough."),
             .init(
                 "fields", .map(.any),
                 "`create`, `set`: values by key, or by a path such as `dns.ttl`. `null` restores a default."),

@@ -36,7 +36,7 @@ extension Editor {
 
     private mutating func mergeInline(_ kind: ObjectKind, named name: String, of parent: Value) throws {
         let names = kind.editableKeys.map(\.name)
-        let own = parent.members.filter { names.contains($0.key) }
+        let own = parent.resolvingAliases(among: names).members.filter { names.contains($0.key) }
         if !own.isEmpty, let key = ObjectKey(kind, name) {
             try merge(Value(.object(own), at: parent.position), into: key)
         }

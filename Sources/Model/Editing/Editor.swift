@@ -47,14 +47,19 @@ package struct Editor {
 
     private mutating func set(_ edit: Edit, of key: ObjectKey) throws {
         var value = fields(of: key)
-        for member in edit.arguments["expected"]?.members ?? []
+        let keys = key.kind.editableKeys
+        for member in edit.arguments["expected"]?.resolvingAliases(among: keys.map(\.name)).members ?? []
         where (value[member.key] ?? .null).json != member.value.json {
             throw MachineError(
-                .conflict, key, "\(member.key) was changed meanwhile", "look at the new value, then decide again")
+                .conflict, key, "\(member.key) was changed meanwhile", "check the new value, then retry")
         }
-        // A whole value comes before the paths into it.
-        for member in edit.fields.sorted(by: { $0.key < $1.key }) {
-            let path = try FieldPath(member.key, among: key.kind.editableKeys)
+        // A whole value comes before the paths into it. Removals come first, because `selvage edit` sends a key that was
+        // respelled as its alias as a removal and an assignment.
+        func order(_ path: FieldPath, _ member: Value.Member) -> (Int, Int, String) {
+            (path.depth, member.value.isNull ? 0 : 1, member.key)
+        }
+        let assignments = try edit.fields.map { (try FieldPath($0.key, among: keys), $0) }
+        for (path, member) in assignments.sorted(by: { order($0.0, $0.1) < order($1.0, $1.1) }) {
             if path.root.name == "ports", edit.action == .set {
                 throw MachineError(
                     .invalid, key, "ports are objects of their own", "use selvage create port, set port and delete port"

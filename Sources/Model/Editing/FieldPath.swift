@@ -7,7 +7,7 @@ import Topology
 /// A place in an object's fields: `subnet`, `dns.ttl`, `labels.app`, or `in.2.port` for an item by id or position.
 /// A list with one item needs no position, as in `dhcp.range`.
 package struct FieldPath {
-    private enum Step {
+    private enum Step: Equatable {
         case member(String)
         case item(String?)
     }
@@ -23,7 +23,8 @@ package struct FieldPath {
         var words = text.split(separator: ".", maxSplits: 16, omittingEmptySubsequences: false).map(String.init)[...]
         func next(among keys: [Key]) throws -> Key {
             let word = words.popFirst() ?? ""
-            if let key = keys.first(where: { $0.name == word }) ?? keys.first(where: { $0.apiName == word }) {
+            let name = KeyAliases.key(for: word, among: keys.map(\.name)) ?? word
+            if let key = keys.first(where: { $0.name == name }) ?? keys.first(where: { $0.apiName == word }) {
                 return key
             }
             throw MachineError(
@@ -34,7 +35,8 @@ package struct FieldPath {
         (self.text, root, steps) = (text, current, [.member(current.name)])
         while let word = words.first {
             if current.shape == .map {
-                steps.append(.member(words.joined(separator: ".")))
+                let name = words.joined(separator: ".")
+                steps.append(.member(KeyAliases.key(for: name, among: current.entryNames) ?? name))
                 return
             }
             let inner = current.inner.written(in: .manifest)
@@ -47,7 +49,10 @@ package struct FieldPath {
         key = current
     }
 
-    var isRoot: Bool { steps.count == 1 }
+    func isSamePlace(as other: FieldPath) -> Bool { steps == other.steps }
+
+    var depth: Int { steps.count }
+    var isRoot: Bool { depth == 1 }
 
     /// Replaces the value at this place, where `nil` is the default. Creates the records on the way if needed.
     func update(_ fields: inout Value, _ change: (Value?) throws -> Value?) throws {

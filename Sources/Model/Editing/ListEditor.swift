@@ -33,7 +33,8 @@ struct ListEditor {
 
     func removing(_ given: [Value], from list: Value?) throws -> Value? {
         if key.shape == .map {
-            let names = Set(given.flatMap { $0.text.map { [$0] } ?? $0.members.map(\.key) })
+            let spelled = given.flatMap { $0.text.map { [$0] } ?? $0.members.map(\.key) }
+            let names = Set(spelled.map { KeyAliases.key(for: $0, among: key.entryNames) ?? $0 })
             if let missing = names.subtracting(list?.members.map(\.key) ?? []).min() { throw noItem(missing) }
             return Value(.object(list?.members.filter { !names.contains($0.key) } ?? []))
         }
@@ -54,6 +55,7 @@ struct ListEditor {
         case .list: return .array(merging(items: given.items, into: current.items))
         case .record where given.isObject: return Self.merging(given, into: current, keys: key.inner, scope)
         case .map where given.isObject:
+            let given = given.resolvingAliases(among: key.entryNames)
             let names = Set(given.members.map(\.key))
             return Value(.object(current.members.filter { !names.contains($0.key) } + given.members))
         default: return given

@@ -34,7 +34,7 @@ extension Form {
     /// Values by name. `known` lists the names in order, if they are fixed.
     package static func dictionary<K, V>(_ key: Form<K>, _ form: Form<V>, known: [String]? = nil) -> Form
     where T == [K: V] {
-        Form("map: \(form.syntax)", .map(form.schema)) { value, scope in
+        var map = Form("map: \(form.syntax)", .map(form.schema)) { value, scope in
             var result: [K: V] = [:]
             for member in scope.reading.members(value, scope.object, known: known) {
                 guard let name = key.read(member.name, scope) else { continue }
@@ -45,7 +45,9 @@ extension Form {
             let members = dictionary.map { Value.Member(key.write($0.key, style).words(), form.write($0.value, style)) }
             func order(_ member: Value.Member) -> (Int, String) { (known?.firstIndex(of: member.key) ?? 0, member.key) }
             return Value(.object(members.sorted { order($0) < order($1) }))
-        }.matching(form.pattern)
+        }
+        map.entryNames = known ?? []
+        return map.matching(form.pattern)
     }
 
     /// A record, or some of its `fields`.

@@ -7,6 +7,8 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
     package var schema: Schema
     /// The keys inside, if the values are records.
     package var keys: [Key] = []
+    /// See ``Key/entryNames``.
+    var entryNames: [String] = []
     /// An unanchored regular expression that all valid scalars match, ignoring case. Editors check manifests with it.
     package private(set) var pattern: String?
     /// Returns `nil` after reporting a mistake.
@@ -120,7 +122,7 @@ package struct Form<T>: @unchecked Sendable {  // The closures capture only cons
 
     /// Refuses a missing value, as left by lines that are commented out, where that would open a machine to everybody.
     package func protecting(unless explicit: String) -> Form {
-        refusing("is empty, which would let everything pass", "fill it in, or write \(explicit) if that is meant") {
+        refusing("is empty, which would allow all traffic", "fill it in, or write \(explicit) if that is meant") {
             $0.isNull
         }
     }

@@ -37,6 +37,8 @@ package struct Key: Sendable {
     package var schema: Schema
     /// The keys of nested records.
     package var inner: [Key]
+    /// The valid names in a map; empty if the user chooses them.
+    package var entryNames: [String] = []
     /// The default in words.
     package var usual: String
     /// Whether only operators see this field, or one inside it.

@@ -33,18 +33,24 @@ package final class Reading {
         if value.position.line > 0, positions[object] == nil { positions[object] = value.position }
     }
 
-    /// The members of an object. Reports other values except null, and keys that aren't `known`.
+    /// The members of an object, with aliases resolved. Reports other values except null, and keys that aren't `known`.
     package func members(_ value: Value?, _ object: String, known: [String]? = nil) -> [Value.Member] {
         guard let value, !value.isNull else { return [] }
         if !value.isObject {
-            mistake(value, object, "a list of \"name: value\" lines belongs here", "write it as a mapping")
+            mistake(value, object, "expected \"name: value\" lines", "write it as a mapping")
         }
         guard let known else { return value.members }
-        return value.members.filter { member in
+        let aliased = dialect == .manifest ? known : []
+        return value.resolvingAliases(among: aliased).members.filter { member in
             if known.contains(member.key) { return true }
+            if let key = KeyAliases.key(for: member.key, among: aliased) {
+                mistake(member.name, object, "has both \(key) and its alias \(member.key)", "remove one of them")
+                return false
+            }
+            let names = known + aliased.compactMap { KeyAliases.byKey[$0] }
             mistake(
                 member.name, object, "\"\(member.key)\" is not known here",
-                mistakes.count < 1000 ? suggestion(member.key, known) : "remove it")
+                mistakes.count < 1000 ? suggestion(member.key, names) : "remove it")
             return false
         }
     }
@@ -58,7 +64,7 @@ package final class Reading {
     package func name(_ text: String, _ value: Value, _ kind: String) -> Bool {
         if isValidName(text) { return true }
         mistake(
-            value, text, "cannot name a \(kind)",
+            value, text, "is not a valid \(kind) name",
             nameRule)
         return false
     }

@@ -50,6 +50,11 @@ extension Record {
         // Listing all known keys would cost more than reading the record.
         if !isKnown {
             let known = own.map { $0.key }.written(in: dialect).map { $0.name(in: dialect) }
+            if dialect == .manifest, case let resolved = given.resolvingAliases(among: known),
+                resolved.members.map(\.key) != given.members.map(\.key)
+            {
+                return read(resolved, scope, fields: fields, besides: others)
+            }
             _ = reading.members(given, scope.object, known: known + others)
         }
         guard given.isObject || given.isNull else { return false }

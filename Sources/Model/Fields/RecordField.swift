@@ -43,7 +43,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
         let usual = get(.blank)
         key = Key(
             name: name, apiName: name, help: help, syntax: form.syntax, schema: form.schema, inner: form.keys,
-            usual: form.write(usual, .manifest).words(), hasSecrets: form.keys.contains { $0.hasSecrets },
+            entryNames: form.entryNames, usual: form.write(usual, .manifest).words(),
+            hasSecrets: form.keys.contains { $0.hasSecrets },
             pattern: form.pattern, normalize: form.normalize)
         isSet = { get($0) != usual }
         write = { form.write(get($0), $1) }

@@ -66,7 +66,7 @@ private struct JSONParser {
     var at = 0
     private static let maximumDepth = 64
 
-    func expected(_ what: String) -> JSONError { JSONError(description: "\(what) belongs at byte \(at)") }
+    func expected(_ what: String) -> JSONError { JSONError(description: "expected \(what) at byte \(at)") }
 
     /// The next character after white space.
     mutating func peek() -> Unicode.Scalar? {
@@ -104,7 +104,7 @@ private struct JSONParser {
         }
         members.sort { $0.key < $1.key }
         for index in members.indices.dropFirst() where members[index].key == members[index - 1].key {
-            throw JSONError(description: "the key \"\(members[index].key)\" is there twice")
+            throw JSONError(description: "the key \"\(members[index].key)\" appears twice")
         }
         return Value(.object(members))
     }

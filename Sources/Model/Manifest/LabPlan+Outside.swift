@@ -100,7 +100,8 @@ extension ManifestReader {
                     guard let path = PortPath(link.key), let port = topology.ports[path], port.kind == .router,
                         case .exterior = port.attachment
                     else {
-                        yaml.mistake(link.name, name, "\(link.key) is no uplink", "name a router's port that is bound")
+                        yaml.mistake(
+                            link.name, name, "\(link.key) is not an uplink", "name a router's port that is bound")
                         continue
                     }
                     links[path] = addresses(link.value, name)

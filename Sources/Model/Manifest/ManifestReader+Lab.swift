@@ -22,7 +22,7 @@ extension ManifestReader {
         }
         for (name, item) in hostNames(fields["hosts"]) {
             if plan.hosts.contains(name) {
-                yaml.mistake(item, name, "is there twice", "name each host once")
+                yaml.mistake(item, name, "appears twice", "name each host once")
             } else if plan.hosts.count == LabPlan.mostHosts {
                 yaml.mistake(
                     item, name, "is host number \(LabPlan.mostHosts + 1)",
@@ -44,7 +44,7 @@ extension ManifestReader {
         for item in fields["userspace"]?.items ?? [] {
             guard let name = yaml.read(.string, item, "lab", "userspace") else { continue }
             if !plan.hosts.contains(name) {
-                yaml.mistake(item, name, "is no host of the lab", suggestion(name, plan.hosts))
+                yaml.mistake(item, name, "is not a host of the lab", suggestion(name, plan.hosts))
             }
             plan.userspaceHosts.insert(name)
         }
@@ -53,7 +53,7 @@ extension ManifestReader {
                 continue
             }
             if plan.hosts.contains(name) || plan.fabric.contains(name) || name == "outside" {
-                yaml.mistake(item, name, "is there already", "choose another name for the router")
+                yaml.mistake(item, name, "already exists", "choose another name for the router")
             } else if plan.fabric.count == LabPlan.mostRouters {
                 yaml.mistake(
                     item, name, "is router number \(LabPlan.mostRouters + 1)",
@@ -91,10 +91,10 @@ extension ManifestReader {
             let known = topology.ports.values.filter { $0.attachment == .none }.map(\.path.description).sorted()
             return yaml.mistake(
                 key, name, "no such port",
-                known.isEmpty ? "a machine is named tenant/device/port" : suggestion(name, known))
+                known.isEmpty ? "a workload is named tenant/device/port" : suggestion(name, known))
         }
         guard port.attachment == .none else {
-            return yaml.mistake(key, name, "the port is linked or bound already", "put the machine behind a free port")
+            return yaml.mistake(key, name, "the port is linked or bound already", "put the workload on an unused port")
         }
         var host: String?
         var addresses: [InterfaceAddress] = []
@@ -152,7 +152,9 @@ extension ManifestReader {
         guard let other = PortPath(text) ?? PortPath("\(path.device.tenant)/\(text)"), other != path,
             let port = topology.ports[other], port.kind == .bridge
         else {
-            yaml.mistake(node, name, "wire \"\(text)\" is no other port", "name a port of a bridge: tenant/bridge/port")
+            yaml.mistake(
+                node, name, "wire \"\(text)\" does not name another port", "name a port of a bridge: tenant/bridge/port"
+            )
             return nil
         }
         guard port.attachment == .none else {
@@ -204,7 +206,7 @@ extension ManifestReader {
         let fromText = words.removeFirst()
         guard let from = place(fromText, plan) else {
             return wrong(
-                "there is no machine \(fromText)",
+                "there is no workload \(fromText)",
                 suggestion(fromText, plan.machines.keys.sorted().map(\.description)))
         }
         let reaches: Bool
@@ -227,7 +229,7 @@ extension ManifestReader {
             target = .address(address.address)
         } else {
             return wrong(
-                "there is no machine \(toText)", suggestion(toText, plan.machines.keys.sorted().map(\.description))
+                "there is no workload \(toText)", suggestion(toText, plan.machines.keys.sorted().map(\.description))
             )
         }
         var expectation = Expectation(from: from, to: target, probe: .icmp, family: nil, reaches: reaches)
@@ -244,7 +246,7 @@ extension ManifestReader {
                 words.removeFirst()
                 expectation.probe = word.lowercased() == "tcp" ? .tcp(port) : .udp(port)
             case "at":
-                guard let path = words.first.flatMap({ place($0, plan) }) else { return wrong("at needs a machine") }
+                guard let path = words.first.flatMap({ place($0, plan) }) else { return wrong("at needs a workload") }
                 words.removeFirst()
                 expectation.answerer = path
                 if let port = words.first.flatMap(UInt16.init), port > 0 {
@@ -262,7 +264,7 @@ extension ManifestReader {
             return wrong("the source address can be checked for tcp and udp only", "add tcp PORT or udp PORT")
         }
         if expectation.seenAs != nil, expectation.answerer == nil, case .address = target {
-            return wrong("names no machine that sees the address", "add at and the machine that answers")
+            return wrong("names no workload that sees the address", "add at and the workload that replies")
         }
         return expectation
     }

@@ -171,7 +171,7 @@ package struct ManifestReader {
         if key.kind.naming == .ofDevice ? topology[key] != nil : topology.rival(of: key) != nil {
             let sharing =
                 key.kind.naming == .ofDevice ? "ports and links of a device" : "bridges and routers of a tenant"
-            yaml.mistake(value, key.label, "is there twice", "\(sharing) share one set of names")
+            yaml.mistake(value, key.label, "appears twice", "\(sharing) share one set of names")
             return false
         }
         yaml.note(key.label, at: value)
@@ -211,6 +211,6 @@ package struct ManifestReader {
         yaml.mistake(
             value, object,
             "\(object == key ? "" : key + " ")is empty, which would delete \(count) \(things.dropLast(count == 1 ? 1 : 0))",
-            "draw what is to stay, or write \(key): \(meant) to delete all of it")
+            "list what to keep, or write \(key): \(meant) to delete all of it")
     }
 }

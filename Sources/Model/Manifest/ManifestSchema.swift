@@ -14,7 +14,7 @@ package enum ManifestSchema {
         top["tenants"] = [
             "additionalProperties": record(own(.inTenant) + own(.tenantField), besides: sections(.ofTenant))
         ]
-        top["lab"] = ["description": "Hosts and machines for selvage lab"]
+        top["lab"] = ["description": "Hosts and workloads for selvage lab"]
         return record(own(.mapWithDefault) + own(.top), besides: top).merging([
             "$schema": "http://json-schema.org/draft-07/schema#", "title": "Selvage manifest", "type": "object",
             "patternProperties": ["^x-": true],
@@ -39,7 +39,10 @@ package enum ManifestSchema {
 
     private static func record(_ keys: [Key], besides others: [String: Value] = [:]) -> Value {
         var properties = others
-        for key in keys.written(in: .manifest) { properties[key.name] = field(key) }
+        for key in keys.written(in: .manifest) {
+            properties[key.name] = field(key)
+            if let alias = KeyAliases.byKey[key.name] { properties[alias] = properties[key.name] }
+        }
         return ["properties": .object(properties), "additionalProperties": false]
     }
 

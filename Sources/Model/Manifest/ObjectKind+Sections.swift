@@ -16,7 +16,9 @@ extension ObjectKind {
 
     /// The members of a value that are fields of this kind.
     package func ownMembers(of value: Value) -> Value {
-        Value(.object(value.members.filter { keyNames.contains($0.key) }), at: value.position)
+        let names = keyNames
+        let own = value.resolvingAliases(among: names).members.filter { names.contains($0.key) }
+        return Value(.object(own), at: value.position)
     }
 
     /// The objects of a section by name, in any of its spellings.

@@ -53,7 +53,7 @@ package final class YAMLReader {
             if !document.isNull { root = root.isNull ? document : try join(root, document, depth: 0) }
         }
         if root.isNull {
-            throw Failure("the file is empty", "draw at least one tenant; cluster-examples/ has files to begin with")
+            throw Failure("the file is empty", "define at least one tenant; see cluster-examples/ for examples")
         }
         return root
     }
@@ -172,7 +172,7 @@ package final class YAMLReader {
 
     private func twice(_ member: Value.Member) -> Failure {
         Failure(
-            "\(member.key) is there twice", "names in one place must differ: rename or join them", at: member.position)
+            "\(member.key) appears twice", "names must be unique: rename or merge them", at: member.position)
     }
 
     private var syntaxError: Failure {

@@ -122,10 +122,10 @@ import Topology
         ("remove security-group web in port=81", "has no item"),
         ("add bridge acme/web enabled false", "not a list"), ("set bridge acme/web dhcp.lease=1h", "has 3 items"),
         ("set router gw near=true", "matches 2 routers"), ("create port acme/wbe/x", "did you mean acme/web"),
-        ("remove security-group web in.4.port 53", "would let everything pass"),
+        ("remove security-group web in.4.port 53", "would allow all traffic"),
         ("create router acme/web", "exists already"), ("rename port vm1 lab/vm1", "can't move"),
         ("rename host h1 h9", "can't be renamed"),
-        ("create port acme/web/x security=", "would let everything pass"),
+        ("create port acme/web/x security=", "would allow all traffic"),
         ("create port acme/web/x address=10.9.9.9", "no subnet"),
     ])
     func `a wrong command names its mistake`(_ line: String, _ words: String) {

@@ -43,8 +43,8 @@ import Wire
     }
 
     @Test(arguments: [
-        ("mtu: 1391, zones: { lan: {} }", ["too little for their IPv6"]), ("mtu: 1392, zones: { lan: {} }", []),
-        ("zones: { lan: { encrypt: false } }", ["carry a part"]),
+        ("mtu: 1391, zones: { lan: {} }", ["too small for IPv6"]), ("mtu: 1392, zones: { lan: {} }", []),
+        ("zones: { lan: { encrypt: false } }", ["carry part"]),
     ]) func `a small MTU and a clear second zone get a warning`(_ keys: String, _ expected: [String]) throws {
         let hosts = [1, 2].map { "h\($0): { zones: { default: 192.0.2.\($0), lan: 10.0.0.\($0) } }" }.joined(
             separator: ", ")

@@ -86,9 +86,9 @@ import Wire
                       web: {}
                 """
             ).first)
-        #expect(item.reason == "web is there twice")
+        #expect(item.reason == "web appears twice")
         #expect(item.line == 6)
-        #expect(mistakes("tenants: { t: { bridges: { b: { ports: [a, a] } } } }").first?.reason == "is there twice")
+        #expect(mistakes("tenants: { t: { bridges: { b: { ports: [a, a] } } } }").first?.reason == "appears twice")
     }
 
     @Test func `bridges linked in a circle are refused, routers are not`() {
@@ -102,7 +102,7 @@ import Wire
                   c: { links: [{ bridge: a }] }
             """)
         #expect(items.count == 1)
-        #expect(items.first?.reason.contains("closes a loop of bridges") == true)
+        #expect(items.first?.reason.contains("creates a bridge loop") == true)
         #expect(
             mistakes(
                 """
@@ -116,11 +116,11 @@ import Wire
     }
 
     @Test(arguments: [
-        ("", "the file is empty"), ("[]", "a list of \"name: value\" lines belongs here"), ("a: b: c", "not YAML"),
-        ("tenants: {", "not YAML"), ("\t", "not YAML"), ("tenants:\n  t: {bridges: [x]}", "a list of \"name: value\""),
+        ("", "the file is empty"), ("[]", "expected \"name: value\" lines"), ("a: b: c", "not YAML"),
+        ("tenants: {", "not YAML"), ("\t", "not YAML"), ("tenants:\n  t: {bridges: [x]}", "expected \"name: value\""),
         ("x: &a [*a]", ""), ("tunnel: ipsec\ntenants: {}", "tunnel is \"ipsec\""),
-        ("tenants: { 'a b': {} }", "cannot name a tenant"),
-        ("42", "a list of \"name: value\" lines belongs here"),
+        ("tenants: { 'a b': {} }", "is not a valid tenant name"),
+        ("42", "expected \"name: value\" lines"),
         ("tenants: {t: {bridges: {b: {ports: {p: {vlan: 5000}}}}}}", "vlan is"),
     ])
     func `what is no manifest is refused with a reason`(_ text: String, _ reason: String) {
@@ -177,7 +177,7 @@ import Wire
             plan.expectations.map(\.description) == ["t/b/a reaches t/b/c tcp 80 ipv6", "t/b/a cannot reach 10.9.9.9"])
         #expect(
             mistakes(text.replacing("t/b/a reaches", with: "t/b/x reaches")).first?.reason
-                == "there is no machine t/b/x")
+                == "there is no workload t/b/x")
         #expect(mistakes(text.replacing("tcp 80", with: "tcp")).first?.reason == "tcp needs a port")
     }
 
@@ -249,7 +249,7 @@ import Wire
         let good = "address: 100.64.0.1/30, peer: 100.64.0.2/30"
         #expect(mistakes(good, "{ to: 0.0.0.0/0, via: 100.64.0.2 }") == "")
         #expect(mistakes(good, "{ to: default, via: 100.64.0.2 }") == "")
-        #expect(mistakes(good, "{ to: \"::/0\", via: 100.64.0.2 }").contains("of the other family"))
+        #expect(mistakes(good, "{ to: \"::/0\", via: 100.64.0.2 }").contains("in a different address family"))
         #expect(mistakes("address: 100.64.0.1/30, peer: 100.64.0.1/30", "").contains("the address of its peer"))
         #expect(mistakes("address: 100.64.0.1/30, peer: 100.65.0.1/30", "").contains("different networks"))
     }

@@ -32,7 +32,7 @@ import Topology
 
     @Test(arguments: [
         ("{ b: { ports: [pod] } }", "t/b/pod: belongs to cni"),
-        ("{}", "belongs to cni and stays, but t/b does not exist"),
+        ("{}", "belongs to cni and is kept, but t/b does not exist"),
         ("{ b: { ports: { vm: { address: 10.0.0.5/24 } } } }", "already the address of t/b/pod"),
     ])
     func `a manifest can't take its name, bridge or address`(_ bridges: String, _ reason: String) {

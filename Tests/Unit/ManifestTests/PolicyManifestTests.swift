@@ -92,10 +92,10 @@ import Wire
             """)
         for part in [
             "chain t/a rule 1: range 90-80 ends before it begins", "write 80-90",
-            "rule 2: asks for ports without a protocol", "address group nobody does not exist",
-            "rule 4: source and destination are of different families", "rule 5: asks for an ICMP type",
-            "rule 6: asks for TCP flags", "port group nobody does not exist", "chain nowhere does not exist",
-            "rule 9: asks for ports, types or flags of fragments that have none",
+            "rule 2: matches on ports without a protocol", "address group nobody does not exist",
+            "rule 4: source and destination are of different families", "rule 5: matches on an ICMP type",
+            "rule 6: matches on TCP flags", "port group nobody does not exist", "chain nowhere does not exist",
+            "rule 9: matches on ports, ICMP types or TCP flags, which non-first fragments don't have",
             "chain t/b: jumps back to itself: b -> c -> d -> b",
         ] { #expect(text.contains(part), "no word of \(part) in \(text)") }
     }
@@ -168,12 +168,13 @@ import Wire
         } catch { text = "\(error)" }
         for part in [
             "t/gw nat rule back: range 203.0.113.6-203.0.113.5 ends before it begins",
-            "rule family: translates IPv4 to IPv6", "rule ports: translates ports without a protocol",
-            "rule where: asks where a packet leaves", "rule state: asks for state",
-            "rule many: has more than 256 addresses",
+            "rule family: translates IPv4 to IPv6", "rule ports: rewrites ports without a protocol",
+            "rule where: matches on the output port", "rule state: matches on state",
+            "rule many: has more than 256 NAT addresses",
             "rule range: range 90-80 ends before it begins", "address group nobody does not exist",
-            "rule group: is there twice", "t/gw floating address 203.0.113.1: is the router's own",
-            "198.51.100.7: is in no network of the router", "203.0.113.21: stands for fd00::1, of the other family",
+            "rule group: appears twice", "t/gw floating IP 203.0.113.1: is already the address of router port",
+            "198.51.100.7: is not in any network of the router",
+            "203.0.113.21: maps to fd00::1, which is in a different address family",
             "port nowhere does not exist",
         ] { #expect(text.contains(part), "no word of \(part) in \(text)") }
     }
@@ -247,8 +248,8 @@ import Wire
             """)
         for part in [
             "pool t/a: algorithm is \"random\"", "pool t/b: persistence is \"0\"", "\"nobody\" is not a known port",
-            "pool t/d member 1: names no server", "weight is \"257\"", "state is \"off\"", "did you mean members?",
-            "t/gw virtual address one: address is missing", "two: port is missing", "three: pool is missing",
+            "pool t/d member 1: specifies no server", "weight is \"257\"", "state is \"off\"", "did you mean members?",
+            "t/gw VIP one: address is missing", "two: port is missing", "three: pool is missing",
             "four: port is \"http\"",
         ] { #expect(read.contains(part), "no word of \(part) in \(read)") }
         let drawn = mistakes(
@@ -260,11 +261,11 @@ import Wire
              { id: five, address: 203.0.113.13, port: 90-80, pool: b }]
             """)
         for part in [
-            "pool t/a member 10.0.0.1: is there twice", "224.0.0.1 isn't a valid machine address",
-            "virtual address two: is asked by the same port as one", "virtual address two: is there twice",
-            "pool nowhere does not exist", "three: 203.0.113.20 is a floating address", "four: icmp has no ports",
+            "pool t/a member 10.0.0.1: appears twice", "224.0.0.1 isn't a valid host address",
+            "VIP two: uses the same address and port as one", "VIP two: appears twice",
+            "pool nowhere does not exist", "three: 203.0.113.20 is a floating IP", "four: icmp has no ports",
             "five: range 90-80 ends before it begins",
-            "five: member 203.0.113.10 of pool b is a virtual address itself",
+            "five: member 203.0.113.10 of pool b is a VIP itself",
         ] { #expect(drawn.contains(part), "no word of \(part) in \(drawn)") }
     }
 
@@ -365,11 +366,11 @@ import Wire
 
     @Test(arguments: [
         ("through: fw/in, vlan: 4095", "1 to 4094"), ("vlan: 7", "through is missing"),
-        ("through: [fw/in, fw/out, fw/in]", "names 3 ports"), ("through: fw/gone", "t/fw/gone, which does not exist"),
-        ("through: a/vm", "name the port of the service"), ("through: gw/a", "t/gw/a, a router's port"),
+        ("through: [fw/in, fw/out, fw/in]", "lists 3 ports"), ("through: fw/gone", "t/fw/gone, which does not exist"),
+        ("through: a/vm", "use the port of the service function"), ("through: gw/a", "t/gw/a, a router's port"),
         ("through: fw/in, fail: maybe", "open or closed"), ("through: fw/in, fial: open", "did you mean fail?"),
         ("through: fw/in, match: [{ state: new }]", "leave out state"),
-        ("through: fw/in }, { through: [fw/in]", "give it a vlan of its own"),
+        ("through: fw/in }, { through: [fw/in]", "give it a different vlan"),
     ])
     func `a service that can't be is a mistake with its reason`(_ said: String, _ part: String) {
         var told = "none"
@@ -455,7 +456,7 @@ import Wire
         #expect(faster.hosts["h1"]?.tunnelAddresses == topology.hosts["h1"]?.tunnelAddresses)
         #expect(faster.hosts["h1"]?.rate == 1_000_000)
         for (rate, one, two, part) in [
-            (", rate: 100M", "50M", "41M", "h1: promises 91M to its machines, of 100M"),
+            (", rate: 100M", "50M", "41M", "h1: guarantees 91M to its workloads, out of 100M"),
             (", rate: fast", "1M", "1M", "rate is \"fast\""),
             (", rate: 1k", "64k", "64k", "use 64k to 400G"),
         ] {
@@ -476,16 +477,16 @@ import Wire
             ("{ range: 10.0.1.9-x }", "range is \"10.0.1.9-x\""), ("{ hosts: [10.0.1.5] }", "hosts is \"10.0.1.5\""),
             ("{ options: [\"43 0x1\"] }", "options is \"43 0x1\""), ("{ lease: soon }", "lease is \"soon\""),
             ("{ rage: 10.0.1.9 }", "did you mean range?"), ("{ domain: \"a..b\" }", "domain is \"a..b\""),
-            ("{ subnet: 10.0.0.0/31 }", "is no IPv4 network of machines"),
-            ("{ subnet: \"fe80::/64\" }", "is no IPv6 network of machines"),
-            ("{ range: 10.0.2.9 }", "the range's start 10.0.2.9 is no address of the network"),
-            ("{ range: 10.0.1.0-10.0.1.9 }", "the range's start 10.0.1.0 is no address of the network"),
+            ("{ subnet: 10.0.0.0/31 }", "is not a usable IPv4 subnet"),
+            ("{ subnet: \"fe80::/64\" }", "is not a usable IPv6 subnet"),
+            ("{ range: 10.0.2.9 }", "the range's start 10.0.2.9 is not a usable address in the subnet"),
+            ("{ range: 10.0.1.0-10.0.1.9 }", "the range's start 10.0.1.0 is not a usable address in the subnet"),
             ("{ range: 10.0.1.9-10.0.1.8 }", "range 10.0.1.9-10.0.1.8 ends before it begins"),
             ("{ range: [10.0.1.5-10.0.1.9, 10.0.1.9] }", "range 10.0.1.9 overlaps another"),
-            ("{ hosts: [\"02:00:00:00:00:07 10.0.1.7\", \"02:00:00:00:00:08 10.0.1.7\"] }", "is two hosts'"),
-            ("{ options: [\"3 0x0a000101\"] }", "option 3 follows from other fields"),
+            ("{ hosts: [\"02:00:00:00:00:07 10.0.1.7\", \"02:00:00:00:00:08 10.0.1.7\"] }", "is assigned to two hosts"),
+            ("{ options: [\"3 0x0a000101\"] }", "option 3 is derived from other fields"),
             ("{ lease: 5 }", "lease is \"5\""),
-            ("{ dns: \"fd00::53\" }", "fd00::53 is no IPv4 address"),
+            ("{ dns: \"fd00::53\" }", "fd00::53 is not an IPv4 address"),
             ("[{ subnet: 10.0.0.0/16 }, { subnet: 10.0.1.0/24 }]", "overlaps 10.0.0.0/16"),
         ] {
             let text = mistakes(dhcp)

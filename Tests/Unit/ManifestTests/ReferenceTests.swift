@@ -6,7 +6,7 @@ import Topology
 
 let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
 
-/// The tables of docs/manifest.md come from the declarations. `make reference` writes them.
+/// The tables of docs/reference/manifest.md come from the declarations. `make reference` writes them.
 @Suite struct ReferenceTests {
     private let roots = Dictionary(
         uniqueKeysWithValues: ObjectKind.all.map { ($0.name, $0.type.keys) } + [("link", Link.fields.map(\.key))])
@@ -26,7 +26,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
         let rows = keys.filter { !$0.name.hasPrefix("not") }.map { key in
             if key.isInline { return "| [conditions](#conditions) | | \(key.usual) | \(key.help) |" }
             let names = keys.filter { $0.name == key.name || $0.name.lowercased() == "not" + key.name.lowercased() }.map
-            { "`\($0.name)`" }
+            { "`\($0.name)`" + (KeyAliases.byKey[$0.name].map { " or `\($0)`" } ?? "") }
             let usual = key.requiredIn.contains(.manifest) ? "required" : key.usual.isEmpty ? "none" : key.usual
             return
                 "| \(names.joined(separator: ", "))\(key.access == .tenants ? "" : " **op**") | \(key.syntax) | \(usual) | \(key.help) |"
@@ -35,7 +35,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
     }
 
     @Test func `the manual has every key as it is declared`() throws {
-        let path = repository + "/docs/manifest.md"
+        let path = repository + "/docs/reference/manifest.md"
         let old = try String(contentsOfFile: path, encoding: .utf8)
         var lines: [String] = []
         var isInTable = false
@@ -49,7 +49,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
         if ProcessInfo.processInfo.environment["SELVAGE_WRITE_REFERENCE"] != nil {
             try new.write(toFile: path, atomically: true, encoding: .utf8)
         } else if new != old {
-            Issue.record("docs/manifest.md differs from the declarations: run make reference")
+            Issue.record("docs/reference/manifest.md differs from the declarations: run make reference")
         }
         func missing(_ keys: [Key]) -> [String] {
             keys.written(in: .manifest).flatMap {

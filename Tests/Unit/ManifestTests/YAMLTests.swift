@@ -35,7 +35,7 @@ import Topology
             ("tenants: !include t.yaml", "the tag !include"),
             (
                 "tenants: { t: { bridges: { a: {} } } }\n---\ntenants: { t: { bridges: { a: { ports: [p] } } } }",
-                "m:3:28: a is there twice"
+                "m:3:28: a appears twice"
             ),
         ] as [(String, String)])
     func `what can't be expanded is refused`(_ text: String, _ reason: String) {
