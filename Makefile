@@ -1,4 +1,4 @@
-# Selvage. `make help` lists what there is.
+# Selvage. `make help` lists the targets.
 
 MAKEFLAGS += --no-print-directory
 
@@ -29,10 +29,10 @@ PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS
 	--verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 --junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml \
 	$(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
-SUITES = lint unit sim compatibility cluster hosts examples console encryption mishaps package floors kernel kubernetes harness
+SUITES = lint unit sim compatibility cluster hosts examples docs console encryption mishaps package floors kernel kubernetes harness
 LONG_SUITES = upgrade operation integrations platforms guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root
+.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -65,18 +65,22 @@ cluster: setup-test-system build                ## real nodes: bootstrap, failur
 examples: setup-test-system build               ## labs with real clients
 console: setup-test-system build                ## the web console in Chromium
 encryption: setup-test-system build             ## encrypted tunnels, observed at the switch
-mishaps: setup-test-system build                ## labs with seeded fault injection (MISHAPS="SEED...")
+docs: setup-test-system build                   ## the manual's links, example manifests and tutorials
+hosts: setup-test-system build                  ## hosts with firewalls, VPNs, changing addresses and newer routing daemons
+faults: mishaps                                 ## labs with seeded fault injection (FAULT_SEEDS="SEED...")
+mishaps: setup-test-system build
 package: need-root setup-test-system build      ## the Debian package in containers
-floors: setup-test-system tests                 ## instructions per packet and a node's memory, against their budgets
+budgets: floors                                 ## performance budgets: instructions per packet, and a node's memory
+floors: setup-test-system tests
 kernel: need-root setup-test-system tests       ## the kernel datapath in User-Mode Linux
 kubernetes: need-root setup-test-system test-image  ## a real Kubernetes cluster of three nodes; needs micromamba or KUBE=DIR
 harness: setup-test build                       ## the test harness itself
 upgrade: setup-test-system build                ## rolling upgrades from each release under load
-operation: need-root setup-operation build      ## a year by the manual, Prometheus, WireGuard, the API under large changes
+operation: need-root setup-operation build      ## day-two procedures from the manual, Prometheus, WireGuard, the API under large changes
 integrations: need-root setup-integrations build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack
 platforms: need-root setup-platforms build      ## the static binary, the rpm, the container image, and arm64 in QEMU
 guests: need-root setup-guests build            ## Debian hosts in QEMU
-fuzz: setup-test                                ## arbitrary bytes in every parser, for FUZZ_SECONDS (60)
+fuzz: setup-test                                ## fuzz every parser for FUZZ_SECONDS (60)
 races: setup-test setup-build                   ## unit tests of Store, FlowState and Node under ThreadSanitizer
 
 unit races: export SELVAGE_FILTER = $(ONLY)
@@ -92,7 +96,7 @@ timing: JOBS = 0
 timing: need-root setup-test-system build       ## enforce the tight bounds on time, rate and loss; needs an idle computer
 	SELVAGE_TIMING=strict $(PYTEST) -m 'timing$(if $(DEPTH),, and (operation or not long))'
 
-bench: need-root setup-bench test-image         ## measure Selvage and other products (a table and bench.json), then make scale timing
+bench: need-root setup-bench test-image         ## benchmark Selvage against other products (writes bench.json), then run scale and timing
 	$(BUILD) --product selvage-bench
 	python3 Tests/Bench/bench.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-bench)
 	$(MAKE) scale timing
@@ -101,7 +105,7 @@ scale: need-root setup-test-system build        ## measure full and busy cluster
 	python3 -B Tests/Bench/scale.py $(BIN) $(ONLY)
 
 MINUTES ?= 60
-soak: need-root setup-soak build                ## an hour of churn beside a bystander, with a plot (MINUTES=N)
+soak: need-root setup-soak build                ## soak test: an hour of churn that must not affect another tenant (MINUTES=N)
 	/usr/bin/python3 -B Tests/Bench/soak.py $(BIN) $(MINUTES) $(RESULTS)
 
 tests: setup-build   ## build the binary, the simulator and the unit tests
@@ -110,8 +114,9 @@ tests: setup-build   ## build the binary, the simulator and the unit tests
 fuzzer: setup-build  ## build the fuzzer
 	SELVAGE_FUZZER=$(FUZZER) swift build -c release --scratch-path .build-fuzz --product selvage-fuzz
 
-reference:           ## write the tables of docs/manifest.md and docs/counters.md from the declarations
+reference:           ## regenerate the CLI, alarm, manifest and metrics references in docs/reference
 	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY='ReferenceTests|ReportTests'
+	Packaging/cli-reference $(BIN) >docs/reference/cli.md
 
 deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
 	@.ci/setup deb
@@ -132,11 +137,11 @@ image: setup-image static  ## a container image, as the OCI archive .build/image
 test-image: build
 	$(if $(and $(BUILT),$(wildcard .build/image/selvage.tar)),@true,$(MAKE) image)
 
-install: build       ## the files of `selvage install`, with PREFIX and below DESTDIR; the service isn't restarted
+install: build       ## install to PREFIX under DESTDIR, without restarting the service
 	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'
 	strip --strip-debug '$(DESTDIR)$(PREFIX)/bin/selvage'
 
-uninstall: build     ## remove what install made; a node's files stay
+uninstall: build     ## remove the installed files, and keep the node's data
 	$(BIN) uninstall --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'
 
 clean:               ## remove what was built

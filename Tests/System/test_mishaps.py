@@ -1,4 +1,4 @@
-"""Labs whose hosts, links, clocks and disks fail on a seeded schedule. MISHAPS="SEED..." chooses other seeds."""
+"""Labs whose hosts, links, clocks and disks fail on a seeded schedule. FAULT_SEEDS="SEED..." (or MISHAPS) chooses other seeds."""
 
 import os
 
@@ -6,7 +6,7 @@ from harness.scripts import case, scripts
 from harness.settings import SEED
 from pytest import mark
 
-CI_SEEDS = os.environ.get("MISHAPS", "2 5 17").split()
+CI_SEEDS = os.environ.get("FAULT_SEEDS", os.environ.get("MISHAPS", "2 5 17")).split()
 # With the first seed, a node does SNAT after it started without a leader. In 24 consecutive seeds, each kind of fault
 # occurs alone.
 LONG_SEEDS = [17984381640005, *range(SEED, SEED + 24)]

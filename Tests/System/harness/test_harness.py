@@ -19,7 +19,7 @@ MANIFEST = "{ tenants: { t: { bridges: { b: {} } } }, lab: { hosts: [h1] } }"
 # Ends the node of the lab in $1 as a bad pointer would, and waits until the supervisor has noticed.
 CRASH = f"""
 . {SYSTEM}/Lab/eventually.sh
-kill -SEGV "$(pgrep -f "^selvage node --data $1/h1.data")" && eventually 60 grep -q 'the node of h1 ended' "$1/lab.log"
+kill -SEGV "$(pgrep -f "^selvage node --data $1/h1.data")" && eventually 60 grep -q 'the node on h1 exited' "$1/lab.log"
 """
 
 
