@@ -1,4 +1,4 @@
-# Three hosts whose tunnels are encrypted. See docs/encryption.md.
+# Three hosts whose tunnels are encrypted. See docs/how-to/encryption.md.
 #   selvage lab up cluster-examples/encrypted.yaml
 #   selvage tunnels
 

@@ -52,7 +52,7 @@ def test_with_traffic(script):
 def test_the_manuals_commands_work_and_are_undone_in_turn(selvage, monkeypatch):
     monkeypatch.setenv("VISUAL", "true")
     exports = [selvage("export")]
-    for line in re.findall(r"^selvage (.*)", (ROOT / "docs/changes.md").read_text().partition("## Manifests")[0], re.MULTILINE):
+    for line in re.findall(r"^selvage (.*)", (ROOT / "docs/how-to/changes.md").read_text().partition("## Manifests")[0], re.MULTILINE):
         if not line.startswith("find"):
             selvage("{} --dry-run {}".format(*line.split(maxsplit=1)))
             assert selvage("export") == exports[-1], line
@@ -70,13 +70,13 @@ def test_changes_show_their_effect_and_honor_expectations(selvage):
     assert re.search(r"opens .*box.*vm.*tcp 443", selvage("add security-group web in protocol=tcp port=443"))
     assert re.search(r"closes .*tcp 443", selvage("remove security-group web in port=443"))
     assert "would break" in refusal(selvage, "add security-group web in protocol=tcp port=22")
-    assert "would let everything pass" in refusal(selvage, "add security-group web in protocol=udp port=")
+    assert "would allow all traffic" in refusal(selvage, "add security-group web in protocol=udp port=")
     assert "does not exist" in refusal(selvage, "set port vm security=wbe --dry-run")
     assert "did you mean subnet" in refusal(selvage, "set bridge lan subnte=10.0.2.0/24")
     assert "exists already" in refusal(selvage, "create bridge shop/lan", 4)
     assert "would disconnect: shop/lan/vm" in selvage("delete port shop/lan/vm --dry-run")
     assert "120 s" in selvage("set port vm labels.app=shop --confirm 2m")
-    assert "stays" in selvage("confirm")
+    assert "is confirmed" in selvage("confirm")
     for text in "10.0.1.11", "tap0", "app=shop":
         assert [row["name"] for row in json.loads(selvage(f"find {text} --json"))] == ["shop/lan/vm"]
     refusal(selvage, "find 10.0.1.1", 3)
@@ -110,7 +110,7 @@ def test_files_and_directories_form_one_manifest(selvage, cluster, work):
     (work / "net/more/b.yml").write_text("%YAML 1.1\n---\ntenants: { shop: { securityGroups: { web: {} } } }\n...\n", encoding="utf-16")
     (work / "net/README").write_text("[")
     for files in "net", "net/a.yaml net/more/b.yml", "-f net/more -f net/a.yaml":
-        assert "no mistakes" in cluster.run("check", *files.split())
+        assert "no errors" in cluster.run("check", *files.split())
         assert "2 to create" in selvage(f"apply --dry-run {files}")
     (work / "net/z.yaml").write_text("tenants:\n  shop:\n    routers: { gw: { outside: host } }\n")
     assert "net/z.yaml:3:" in refusal(selvage, "apply net")

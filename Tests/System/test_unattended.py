@@ -22,10 +22,10 @@ def join(cluster, token, name, *options, status=0):
 def test_concurrent_joins_never_exceed_the_uses_of_a_token(cluster):
     cluster.up()
     token = cluster.ask("n1", "cluster", "token", "--uses", "3")
-    assert "is the name of node" in join(cluster, token, "twin", "--name", "n1", status=1)
+    assert "is already the name of node" in join(cluster, token, "twin", "--name", "n1", status=1)
     with ThreadPoolExecutor(5) as pool:
         joins = {name: pool.submit(cluster.run, "cluster", "join", token, *cluster.place(name)) for name in "abcde"}
-    assert ["used already, by 3 nodes" in str(done.exception()) for done in joins.values() if done.exception()] == [True, True]
+    assert ["already used by 3 nodes" in str(done.exception()) for done in joins.values() if done.exception()] == [True, True]
     [listed] = json.loads(cluster.ask("n1", "cluster", "token", "--list", "--json"))
     assert sorted(listed["nodes"]) == [name for name, done in joins.items() if not done.exception()]
 
@@ -49,7 +49,7 @@ def test_only_the_same_key_can_repeat_a_join(cluster, work):
     assert status == 422 and "derived" in str(reply)
 
     cluster.ask("n1", "cluster", "token", "--delete", token)
-    assert "none of this cluster" in join(cluster, token, "n3", status=1)
+    assert "doesn't belong to this cluster" in join(cluster, token, "n3", status=1)
 
 
 def test_if_needed_accepts_only_the_same_node(cluster):
@@ -64,13 +64,13 @@ def test_if_needed_accepts_only_the_same_node(cluster):
     token = cluster.ask("n1", "cluster", "token", "--uses", "5", "--role", "learner")
     assert [json.loads(join(cluster, token, "n2", "--if-needed", "--json"))["changed"] for _ in range(2)] == [True, False]
     assert "already belongs" in join(cluster, token, "n2", status=1)
-    assert "didn't found it" in init("n2", status=1)
+    assert "instead of bootstrapping it" in init("n2", status=1)
     init("other")
     assert "another cluster" in join(cluster, token, "other", "--if-needed", status=1)
 
     cluster.ask("n1", "cluster", "remove", "n2")
     assert "was removed" in join(cluster, token, "n2", "--if-needed", status=1)
-    assert "none of this cluster" in join(cluster, token, "n3", status=1)
+    assert "doesn't belong to this cluster" in join(cluster, token, "n3", status=1)
 
 
 @mark.long

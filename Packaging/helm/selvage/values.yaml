@@ -1,4 +1,4 @@
-# See docs/kubernetes-operation.md.
+# See docs/how-to/kubernetes-operation.md.
 
 # Required: a Kubernetes API URL that hosts can reach without a Service, such as https://192.0.2.1:6443.
 apiServer: ""

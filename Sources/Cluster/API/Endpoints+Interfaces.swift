@@ -91,7 +91,8 @@ struct InterfaceEndpoints {
     private var release: Endpoint {
         Endpoint(
             method: .delete, path: "/v1/interfaces/{name}", id: "release-interface", tag: "interfaces",
-            summary: "Delete the port that was created for an interface. Any other port is only unbound.", access: .operator,
+            summary: "Delete the port that was created for an interface. Any other port is only unbound.",
+            access: .operator,
             parameters: [Self.name],
             answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
         ) { [node] call in

@@ -63,8 +63,11 @@ extension PlanAnswer {
                         connections: node.openConnections)
                 }
             } catch  where !isDryRun {
-                note = [note, "the change was made, but the node is too busy to list the connections that it allows or blocks"]
-                    .compactMap(\.self).joined(separator: "\n")
+                note = [
+                    note,
+                    "the change was made, but the node is too busy to list the connections that it allows or blocks",
+                ]
+                .compactMap(\.self).joined(separator: "\n")
             }
         }
         if isDryRun { return }

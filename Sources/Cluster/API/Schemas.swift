@@ -23,7 +23,9 @@ extension Schemas {
                     .named(
                         "Precondition",
                         reference([
-                            Property("revision", revision, required: true, "The object's required revision; 0 if it must not exist.")
+                            Property(
+                                "revision", revision, required: true,
+                                "The object's required revision; 0 if it must not exist.")
                         ]))), "Preconditions."),
             Property(
                 "operations",
@@ -219,7 +221,8 @@ extension Schemas {
             Property("apiAddress", .string(), required: true, "Its address for clients."),
             Property("version", .string(), required: true, "Its Selvage version."),
             Property("matchIndex", revision, "Last entry that matches the leader's log. Only the leader reports it."),
-            Property("lastContactSeconds", .number, "Age of its last message to the leader. Only the leader reports it."),
+            Property(
+                "lastContactSeconds", .number, "Age of its last message to the leader. Only the leader reports it."),
             Property(
                 "gossip", .string(values: ["alive", "suspect", "dead", "left"]),
                 "Its state in gossip; absent for the responding node."),

@@ -22,7 +22,10 @@ struct Judge {
             }
             switch absence.cause {
             case .older(let version):
-                add(finding(.unchecked, "it runs \(version), which lacks selvage doctor", "upgrade it: see upgrade.md"))
+                add(
+                    finding(
+                        .unchecked, "it runs \(version), which lacks selvage doctor",
+                        "upgrade it: see docs/how-to/upgrade.md"))
             case .behindOlder(let node):
                 add(finding(.unchecked, "\(node) is too old to query it", "run selvage doctor on an upgraded host"))
             case .silent(let reason):

@@ -202,7 +202,8 @@ package enum Founding {
         }
         let reason = "no node of the cluster let this host join: \(failures.joined(separator: "; "))"
         if sawExpiredCertificate {
-            let made = token.made.map { ", and the cluster's clock showed \(rfc3339($0)) when it created the token" } ?? ""
+            let made =
+                token.made.map { ", and the cluster's clock showed \(rfc3339($0)) when it created the token" } ?? ""
             throw NodeError(
                 "\(reason); the clock of this host shows \(rfc3339(wallSeconds()))\(made)",
                 "correct the clock that is wrong; if both are right, run selvage cluster status on a node")

@@ -136,7 +136,8 @@ package struct NodeDirectory: Sendable {
         let key = try PrivateKey(pem: try text(isKeyWaiting ? keyFile + ".next" : keyFile))
         guard certificate.isFor(key) else {
             throw NodeError(
-                "\(certificateFile) doesn't match the key in \(keyFile)", "restore both from the same backup, or join again")
+                "\(certificateFile) doesn't match the key in \(keyFile)",
+                "restore both from the same backup, or join again")
         }
         return (certificate, key)
     }

@@ -167,7 +167,8 @@ package struct HostPlan: Sendable {
             if targets.isEmpty {
                 let workload = published.workload?.description ?? "the workload"
                 report(
-                    "\(workload) doesn't exist or has no usable address", "start it, or give it an address", isRefusal: false)
+                    "\(workload) doesn't exist or has no usable address", "start it, or give it an address",
+                    isRefusal: false)
             } else if let workload = published.workload, routed.isEmpty {
                 report("the router has no route to \(workload)", "link it to that bridge", isRefusal: false)
             } else if let address = item.address, !address.isUnspecified {

@@ -54,7 +54,8 @@ struct Distinctions {
         if conditions.contains(where: {
             $0.sourceMAC != nil || $0.destinationMAC != nil || $0.dscp != nil || $0.vlan != nil
         }) {
-            gap = Gap(tenant: key.tenant, text: "\(key) matches MACs, VLANs or DSCP: only one value of each was analyzed")
+            gap = Gap(
+                tenant: key.tenant, text: "\(key) matches MACs, VLANs or DSCP: only one value of each was analyzed")
         }
     }
 

@@ -36,7 +36,8 @@ package struct ReachAnswer: Codable, Sendable {
             if let own = tenant ?? from.tenant ?? to.tenant, !budget.affords(region.weight) {
                 region = region.withoutNeighbors(of: own)
                 if region.devices != devices {
-                    found.insert(Gap(text: "paths through other tenants weren't analyzed, because those tenants are too large"))
+                    found.insert(
+                        Gap(text: "paths through other tenants weren't analyzed, because those tenants are too large"))
                 }
             }
             guard budget.take(region.weight) else { break }

@@ -57,7 +57,9 @@ extension Simulator {
                 depend(on: tag)
                 out = known.value
                 if isTracing {
-                    note("bridge", bridge: port.device, "\(destination) was learned at port \(fabric.portPaths[Int(out)])")
+                    note(
+                        "bridge", bridge: port.device,
+                        "\(destination) was learned at port \(fabric.portPaths[Int(out)])")
                 }
             }
         } else if isTracing {

@@ -109,7 +109,8 @@ extension Topology {
                 known.isEmpty ? "create one with selvage apply" : suggestion(name, Array(known.prefix(50))))
         }
         if bridge.manager == NeutronResource.owner {
-            throw MachineError(.invalid, name, "is managed by the Neutron API", "create a port in Neutron, and specify that port")
+            throw MachineError(
+                .invalid, name, "is managed by the Neutron API", "create a port in Neutron, and specify that port")
         }
         return bridge
     }

@@ -28,12 +28,17 @@ package struct InterfaceRequest: Record {
         Field("port", \.port, .optional(.string), "An existing port: `tenant/bridge/port`, or its `uuid`")
             .excludes("addresses", "mac", "security", "qos"),
         Field("uuid", \.uuid, .optional(.uuid), "The `uuid` that this port must have").needs("port"),
-        Field("migrates", \.migrates, .flag, "If the port is in use on another host, move it here when this interface sends its first frame")
-            .needs("port"),
+        Field(
+            "migrates", \.migrates, .flag,
+            "If the port is in use on another host, move it here when this interface sends its first frame"
+        )
+        .needs("port"),
         Field("bridge", \.bridge, .optional(.string), "The bridge for a new port, as `tenant/bridge`").excludes("port"),
         Field("name", \.name, .optional(.string), "Workload name, from which the new port's name is derived"),
         Field("owner", \.owner, .name, "Owner of the new port"),
-        Field("addresses", \.addresses, .list(.address), "IP addresses of the new port. Default: one free address per family"),
+        Field(
+            "addresses", \.addresses, .list(.address),
+            "IP addresses of the new port. Default: one free address per family"),
         Field("mac", \.mac, .optional(.mac), "MAC of the new port. Default: derived from its IP address"),
         Field("security", \.security, .set(.name), "Security groups of the new port"),
         Field("qos", \.quality, .record(), "QoS settings of the new port"),
@@ -47,7 +52,8 @@ package struct InterfaceRequest: Record {
             "hostRoutes", \.hostRoutes, .optional(Port.hostRouteList),
             "Host attachments: networks that the host routes via the gateway. Default: unchanged"),
         Field(
-            "keep", \.keep, .optional(.seconds(0...86_400)), "Seconds until the port is cleaned up after its interface disappears"
+            "keep", \.keep, .optional(.seconds(0...86_400)),
+            "Seconds until the port is cleaned up after its interface disappears"
         ),
     ]
 

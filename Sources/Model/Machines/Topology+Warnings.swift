@@ -86,7 +86,8 @@ extension Topology {
             found.append("\(port.path): gets no lease, because it has no address and dhcp has no range")
         }
         if bridge.names?.resolvers.isEmpty == true {
-            found.append("\(bridge.path): dns cannot resolve external names; set dns.forward, or set outside on a router")
+            found.append(
+                "\(bridge.path): dns cannot resolve external names; set dns.forward, or set outside on a router")
         }
         return found
     }

@@ -26,7 +26,8 @@ extension TopologyEdit {
             guard let clash = other.published.joinedToRanges.first(where: { ranges.contains(where: $0.overlaps) })
             else { continue }
             if isPresent(other.interface ?? "") {
-                throw MachineError(.inUse, "\(clash) of \(host)", "is already forwarded to \(other.path)", "publish another port")
+                throw MachineError(
+                    .inUse, "\(clash) of \(host)", "is already forwarded to \(other.path)", "publish another port")
             }
             other.published = []
             put(other)

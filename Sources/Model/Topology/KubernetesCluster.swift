@@ -67,9 +67,11 @@ extension KubernetesCluster.Settings: Record {
             "externalAddresses", \.externalAddresses, .list(.addressOrNetwork),
             "Addresses that Services may have as external IPs"),
         Field(
-            "loadBalancerAddresses", \.loadBalancerAddresses, .list(range), "Address ranges to assign to LoadBalancer Services"),
+            "loadBalancerAddresses", \.loadBalancerAddresses, .list(range),
+            "Address ranges to assign to LoadBalancer Services"),
         Field(
-            "retired", \.isRetired, .flag, "Deletes everything created for the Kubernetes cluster, including the ports of running pods"),
+            "retired", \.isRetired, .flag,
+            "Deletes everything created for the Kubernetes cluster, including the ports of running pods"),
     ]
 
     private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in

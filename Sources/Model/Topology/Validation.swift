@@ -292,7 +292,8 @@ extension Topology {
             if host == 0 || host == hostMask {
                 let what = host == 0 ? "network" : "broadcast"
                 found.add(
-                    port.path, "\(ip) is the \(what) address of \(network)", remedy: "use an address between the network and broadcast addresses")
+                    port.path, "\(ip) is the \(what) address of \(network)",
+                    remedy: "use an address between the network and broadcast addresses")
             }
         }
     }

@@ -20,7 +20,8 @@ struct AttachCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The bridge, as tenant/bridge or a unique name.", completion: .bridges) var bridge: String
-    @Option(help: "IP address for the host; may be repeated. Default: a free address of each IP family.") var address: [String] = []
+    @Option(help: "IP address for the host; may be repeated. Default: a free address of each IP family.") var address:
+        [String] = []
     @Option(help: "A security group for the host's port; may be repeated. Default: unchanged.") var security: [String] =
         []
     @Option(
@@ -80,7 +81,9 @@ struct DetachCommand: ReportingCommand {
 
 extension HostLeg {
     fileprivate init(named bridge: String) throws {
-        guard let path = DevicePath(bridge) else { throw Complaint("\(bridge): expected tenant/bridge", ExitStatus.usage) }
+        guard let path = DevicePath(bridge) else {
+            throw Complaint("\(bridge): expected tenant/bridge", ExitStatus.usage)
+        }
         self.init(path)
     }
 }

@@ -35,7 +35,7 @@ struct BGPCommand: AsyncParsableCommand {
             for (host, uplink) in uplinks {
                 let daemon =
                     uplink.isRunning
-                    ? "\(uplink.routes) routes" + (uplink.failures > 0 ? ", daemon exited \(uplink.failures) times" : "")
+                    ? "\(uplink.routes) routes" + (uplink.failures > 0 ? ", daemon exits: \(uplink.failures)" : "")
                     : "the daemon is not running"
                 print("\(uplink.port) on \(host): \(daemon)")
                 if uplink.port != UplinkAnswer.evpn {

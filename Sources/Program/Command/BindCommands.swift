@@ -61,7 +61,8 @@ struct BindCommand: ReportingCommand {
     @Argument(help: "The port, as tenant/device/port or a unique suffix.", completion: .ports) var port: String
     @Argument(help: "The host to bind the port on.", completion: .hosts) var host: String
     @Argument(help: "The name of the interface on that host.") var interface: String
-    @Flag(help: """
+    @Flag(
+        help: """
             If the port is bound on another host, move it only when the workload sends its first frame on the new host.
             """)
     var onFirstFrame = false
@@ -104,7 +105,9 @@ struct UnbindCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @Argument(help: "The port, as tenant/device/port or a unique suffix.", completion: .ports) var port: String
-    @Option(help: "Unbind the port only from this host, so that a VM that has migrated stays connected.", completion: .hosts)
+    @Option(
+        help: "Unbind the port only from this host, so that a VM that has migrated stays connected.", completion: .hosts
+    )
     var from: String?
     @OptionGroup var client: ClientOptions
 

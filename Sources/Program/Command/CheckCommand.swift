@@ -25,7 +25,8 @@ struct CheckCommand: ReportingCommand {
         [String] = []
     @Option(
         name: [.customShort("f"), .customLong("file")],
-        help: .init("A file to validate as part of one combined manifest; may be repeated.", valueName: "file"), completion: .file())
+        help: .init("A file to validate as part of one combined manifest; may be repeated.", valueName: "file"),
+        completion: .file())
     var parts: [String] = []
     @Flag(help: "Print the JSON Schema for manifests, for use in editors, and exit.") var schema = false
 

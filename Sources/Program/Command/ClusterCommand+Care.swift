@@ -26,7 +26,8 @@ extension ClusterCommand {
                     """)
             @OptionGroup var output: OutputOptions
             @Argument(help: "The file to write, or - for standard output.") var file: String
-            @Flag(help: "Save the node's local state, which works without a quorum but may be out of date.") var stale = false
+            @Flag(help: "Save the node's local state, which works without a quorum but may be out of date.") var stale =
+                false
             @OptionGroup var client: ClientOptions
 
             func perform() async throws {

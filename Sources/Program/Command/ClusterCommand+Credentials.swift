@@ -38,7 +38,8 @@ extension ClusterCommand {
         var revoke: String?
         @Option(help: "With --issue: the client's role (viewer, tenant:NAME or operator).") var role = "viewer"
         @Option(help: "With --issue: the number of days until the certificate expires.") var days = 365
-        @Option(help: "With --issue: the output directory, or - to print the key, certificate and CA as a PEM bundle.") var out = "."
+        @Option(help: "With --issue: the output directory, or - to print the key, certificate and CA as a PEM bundle.")
+        var out = "."
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -151,14 +152,15 @@ extension ClusterCommand {
                     graceDays == 0
                         ? "A new CA takes over now."
                         : """
-                            A new CA takes over at \(end). The old CA is valid until then; --grace-days 0 retires it \
-                            now.
-                            """
+                        A new CA takes over at \(end). The old CA is valid until then; --grace-days 0 retires it \
+                        now.
+                        """
                 )
                 print(
                     "Give all clients the new authorities.pem from any node"
                         + (keys.isEmpty
-                            ? "." : ", including those that use access keys: \(keys.map(\.name).joined(separator: ", "))."))
+                            ? "."
+                            : ", including those that use access keys: \(keys.map(\.name).joined(separator: ", "))."))
                 print(
                     "Reissue all client certificates."
                         + (graceDays == 0 ? "" : " selvage status lists the clients that still use an old one."))
@@ -213,14 +215,16 @@ extension ClusterCommand {
 
         struct Create: ReportingCommand {
             static let configuration = CommandConfiguration(
-                commandName: "create", abstract: "Create an access key or replace its secret. The secret is shown only once.",
+                commandName: "create",
+                abstract: "Create an access key or replace its secret. The secret is shown only once.",
                 discussion: """
                         selvage cluster keys create ci --role tenant:shop > ci.key
                         selvage cluster keys create laptop --role operator --token
                     """)
             @OptionGroup var output: OutputOptions
             @Argument(help: "Name of the access key.") var name: String
-            @Option(help: "The key's role: viewer, tenant:NAME or operator. If omitted, an existing key keeps its role.")
+            @Option(
+                help: "The key's role: viewer, tenant:NAME or operator. If omitted, an existing key keeps its role.")
             var role = "viewer"
             @Option(help: "Days until the key expires. Default: never.") var days: Int?
             @Flag(help: "Replace the secret of an existing key without a prompt or warning.") var renew = false

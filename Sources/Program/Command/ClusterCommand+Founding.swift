@@ -187,7 +187,7 @@ extension ClusterCommand {
         @OptionGroup var node: NewNodeOptions
         @Option(
             help:
-                "Configuration file for a routed underlay. The node keeps a copy. See docs/underlay.md."
+                "Configuration file for a routed underlay. The node keeps a copy. See docs/how-to/underlay.md."
         )
         var underlay: String?
 

@@ -14,12 +14,13 @@ extension ClusterCommand {
             discussion: """
                 On each host whose address changes: stop the node, reconfigure the host's address, run this command \
                 with the new addresses of all affected hosts, and start the node. To correct a mistake, run the \
-                command again. See docs/renumbering.md.
+                command again. See docs/how-to/renumbering.md.
 
                     selvage cluster renumber n1=198.51.100.1 n2=198.51.100.2
                 """)
         @OptionGroup var output: OutputOptions
-        @Argument(help: "New peer and API addresses, as HOST=ADDRESS. Tunnels that used the old address are updated too.")
+        @Argument(
+            help: "New peer and API addresses, as HOST=ADDRESS. Tunnels that used the old address are updated too.")
         var addresses: [String] = []
         @Option(help: "A new tunnel address, as HOST=ADDRESS or HOST/ZONE=ADDRESS; may be repeated.")
         var tunnel: [String] = []
@@ -30,7 +31,9 @@ extension ClusterCommand {
         func validate() throws { _ = try renumbering() }
 
         private func renumbering() throws -> Renumbering {
-            if addresses.isEmpty, tunnel.isEmpty { throw ValidationError("specify the new addresses, such as n1=198.51.100.1") }
+            if addresses.isEmpty, tunnel.isEmpty {
+                throw ValidationError("specify the new addresses, such as n1=198.51.100.1")
+            }
             var result = Renumbering(addresses: [:])
             for text in addresses {
                 let (host, address) = try Self.split(text)
@@ -52,7 +55,8 @@ extension ClusterCommand {
         private static func split(_ text: String) throws -> (name: String, address: IPAddress) {
             let parts = text.split(separator: "=", maxSplits: 1)
             guard parts.count == 2, let address = IPAddress(String(parts[1])) else {
-                throw ValidationError("\(text): expected a host and its address, such as n1=198.51.100.1 or n1=2001:db8::1")
+                throw ValidationError(
+                    "\(text): expected a host and its address, such as n1=198.51.100.1 or n1=2001:db8::1")
             }
             guard address.v4?.isBroadcast != true, !address.isMulticast, address.high | address.low != 0,
                 address.v6?.isLinkLocal != true

@@ -72,7 +72,8 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Status: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Show the Raft leader, log replication, certificate expiration and alarms.",
+            commandName: "status",
+            abstract: "Show the Raft leader, log replication, certificate expiration and alarms.",
             discussion: """
                 Exits with status 1 if there is an alarm, or 5 if there is no leader.
 
@@ -131,7 +132,8 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Demote: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "demote", abstract: "Demote a voter to a learner, which receives all changes but doesn't vote.",
+            commandName: "demote",
+            abstract: "Demote a voter to a learner, which receives all changes but doesn't vote.",
             discussion: "    selvage cluster demote n4")
         @OptionGroup var output: OutputOptions
         @Argument(help: "The node to demote.") var node: String

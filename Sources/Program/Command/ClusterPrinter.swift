@@ -10,9 +10,9 @@ enum ClusterPrinter {
                 "leader",
                 cluster.leader
                     ?? """
-                        \
-                        none\(cluster.leaderlessSeconds.map { " for \(Int($0)) s: the state on \(cluster.node) may be stale" } ?? "")
-                        """
+                    \
+                    none\(cluster.leaderlessSeconds.map { " for \(Int($0)) s: the state on \(cluster.node) may be stale" } ?? "")
+                    """
             ), ("term", "\(cluster.term)"),
             ("voters", "\(cluster.failureTolerance) more may fail\(cluster.isChanging ? ", changing" : "")"),
             (

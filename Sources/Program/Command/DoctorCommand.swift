@@ -32,10 +32,12 @@ struct DoctorCommand: ReportingCommand {
 
     @Argument(
         help: ArgumentHelp(
-            "A join token, or the addresses of hosts that are running a node or selvage doctor --wait-for.", valueName: "token-or-address"))
+            "A join token, or the addresses of hosts that are running a node or selvage doctor --wait-for.",
+            valueName: "token-or-address"))
     var targets: [String] = []
     @Option(
-        help: ArgumentHelp("Wait for selvage doctor to connect from this address; may be repeated.", valueName: "address"))
+        help: ArgumentHelp(
+            "Wait for selvage doctor to connect from this address; may be repeated.", valueName: "address"))
     var waitFor: [String] = []
     @Option(help: "Timeout for --wait-for, in seconds.") var waitSeconds: Int64 = 300
     @Option(help: ArgumentHelp("Also write a support bundle to this file, with secrets redacted.", valueName: "file"))
@@ -84,14 +86,16 @@ struct DoctorCommand: ReportingCommand {
         }
         for text in waitFor + (token == nil ? targets : []) {
             guard let address = IPAddress(text), !address.isUnspecified, !address.isMulticast else {
-                throw ValidationError("\(text) is not a valid host address: use an address such as 192.0.2.1 or 2001:db8::1")
+                throw ValidationError(
+                    "\(text) is not a valid host address: use an address such as 192.0.2.1 or 2001:db8::1")
             }
         }
         if max(targets.count, waitFor.count, token?.addresses.count ?? 0) > DoctorLimits.addresses {
             throw ValidationError("specify at most \(DoctorLimits.addresses) addresses")
         }
         if !waitFor.isEmpty, !targets.isEmpty {
-            throw ValidationError("--wait-for can't be combined with a token or address argument: repeat it for each host")
+            throw ValidationError(
+                "--wait-for can't be combined with a token or address argument: repeat it for each host")
         }
         if !isOfThisHost, !(targets + waitFor).isEmpty {
             throw ValidationError("addresses are tested from this host: omit --server and --lab")

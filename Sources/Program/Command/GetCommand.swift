@@ -19,7 +19,9 @@ struct GetCommand: ReportingCommand {
                 selvage get port acme/web/vm1 -o yaml
             """)
     @OptionGroup var output: OutputOptions
-    @Argument(help: "The object kind, such as bridge, router or port.", completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
+    @Argument(
+        help: "The object kind, such as bridge, router or port.",
+        completion: .list(ObjectKind.all.map(\.plural) + tables)) var kind: String
     @Argument(help: "The object: tenant/device/port, tenant/device, or a unique suffix.", completion: .objectNames)
     var name: String?
     @Option(help: "Show only this tenant's objects.", completion: .tenants) var tenant: String?

@@ -26,7 +26,8 @@ extension LabCommand {
         @Argument(help: "The sending hosts, separated by commas.") var from: String
         @Argument(help: "The receiving hosts, separated by commas.") var to: String
         @Flag(help: "Drop packets in both directions.") var both = false
-        @Option(help: "Drop only this traffic: a destination port, such as tcp/7420 or udp/4789, or gre.") var port: String?
+        @Option(help: "Drop only this traffic: a destination port, such as tcp/7420 or udp/4789, or gre.") var port:
+            String?
         @Option(help: "Drop only IP packets larger than this many bytes.") var mtu: UInt16?
         @Flag(help: "Remove the cut instead of adding it.") var end = false
 
@@ -61,8 +62,10 @@ extension LabCommand {
                 """)
         @OptionGroup var options: Options
         @Argument(help: "The hosts, separated by commas.") var hosts: String
-        @Option(help: "Set the clock ahead by this duration: a whole number followed by s, m, h, d or y.") var ahead: String?
-        @Option(help: "Set the clock back by this duration: a whole number followed by s, m, h, d or y.") var behind: String?
+        @Option(help: "Set the clock ahead by this duration: a whole number followed by s, m, h, d or y.") var ahead:
+            String?
+        @Option(help: "Set the clock back by this duration: a whole number followed by s, m, h, d or y.") var behind:
+            String?
 
         private static let units: [Character: Int64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400, "y": 365 * 86_400]
 

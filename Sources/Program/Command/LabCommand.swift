@@ -243,7 +243,8 @@ struct LabCommand: AsyncParsableCommand {
 
     struct Partition: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "partition", abstract: "Partition the underlay into groups of hosts that can't reach each other.",
+            commandName: "partition",
+            abstract: "Partition the underlay into groups of hosts that can't reach each other.",
             discussion: """
                 Any hosts that you don't list form one more group. --zone partitions a single tunnel zone, which \
                 simulates the failure of one of several switches. Run selvage lab heal to restore connectivity.
@@ -260,7 +261,8 @@ struct LabCommand: AsyncParsableCommand {
             let groups = groups.flatMap { $0.split(whereSeparator: { $0 == "|" || $0 == " " }) }
                 .map { $0.split(separator: ",").map(String.init) }.filter { !$0.isEmpty }
             _ = try Lab.running(options.name).ask(.partition(groups, zone: zone))
-            print("""
+            print(
+                """
                 the underlay\(zone.map { " of zone \($0)" } ?? "") is partitioned; to undo: selvage lab \
                 heal\(options.again)
                 """)
@@ -284,7 +286,8 @@ struct LabCommand: AsyncParsableCommand {
     /// Runs on the main thread, before any other starts: Swift's thread pool crashes until the lab has its own /proc.
     struct Supervise: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "supervise", abstract: "Run as a lab's init process. Started by selvage lab up.", shouldDisplay: false)
+            commandName: "supervise", abstract: "Run as a lab's init process. Started by selvage lab up.",
+            shouldDisplay: false)
         @Option var directory: String
         @Option var file: String
         @Option var ready: Int32

@@ -40,7 +40,8 @@ struct MemberCommand: ReportingCommand {
             """
     )
     var address: String?
-    @Option(help: "The member's state: up, drain (sticky clients only) or down (no new connections).") var state: String?
+    @Option(help: "The member's state: up, drain (sticky clients only) or down (no new connections).") var state:
+        String?
     @Option(help: "The member's relative weight, from 0 to \(PoolMember.largestWeight).") var weight: Int?
     @Flag(help: "Add the member to the pool.") var add = false
     @Flag(help: "Remove the member from the pool.") var remove = false
@@ -73,7 +74,9 @@ struct MemberCommand: ReportingCommand {
         var members: [MemberAnswer]
     }
 
-    private static let columns = ["MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "REASON", "SINCE", "CONNECTIONS"]
+    private static let columns = [
+        "MEMBER", "WEIGHT", "CONFIGURED", "ROUTER", "HEALTH", "REASON", "SINCE", "CONNECTIONS",
+    ]
 
     private var query: [(String, String)] { stale ? [("stale", "true")] : [] }
 
@@ -142,7 +145,8 @@ struct MemberCommand: ReportingCommand {
             add || place != nil && new["workload"] == nil ? nil : try await entry(overriding: Self.name(new), in: pool)
         if let (own, selector) = selected {
             if let selector, remove {
-                throw Complaint("""
+                throw Complaint(
+                    """
                     \(member) is in \(pool) through \(Self.name(selector)): remove that selector, or pass --state down
                     """)
             }
@@ -225,7 +229,8 @@ struct MemberCommand: ReportingCommand {
             || name.split(separator: ".").count(where: { UInt8($0) != nil }) > 1
         {
             throw Complaint(
-                "\(text): expected a member such as 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080", ExitStatus.usage)
+                "\(text): expected a member such as 10.0.1.12, 10.0.1.12:8080, [fd00::12]:8080 or lan/vm:8080",
+                ExitStatus.usage)
         } else if name.hasPrefix("group ") {
             member.group = String(name.trimmingPrefix("group "))
         } else if name.contains("/") {

@@ -114,7 +114,8 @@ struct NewNodeOptions: ParsableArguments {
         }
         for case let text? in [address, tunnelAddress == "none" ? nil : tunnelAddress] {
             guard IPAddress(text) != nil else {
-                throw ValidationError("\(text) is not a valid IP address: use an address such as 192.0.2.1 or 2001:db8::1")
+                throw ValidationError(
+                    "\(text) is not a valid IP address: use an address such as 192.0.2.1 or 2001:db8::1")
             }
         }
         if peerPort == apiPort { throw ValidationError("--peer-port and --api-port must differ") }

@@ -84,7 +84,8 @@ struct NodeOptions: ParsableArguments {
                 let target = places.count == 1 ? host : nil
                 answers.append((host, try await request(client, target)))
             } catch let error where places.count > 1 && !(error is APIRefusal) {
-                let remedy = "selvage lab status shows which nodes are running; selvage lab start \(host) restarts this one"
+                let remedy =
+                    "selvage lab status shows which nodes are running; selvage lab start \(host) restarts this one"
                 note(lines: "\(host): \(error)\n    \(remedy)")
             }
         }

@@ -71,10 +71,12 @@ struct FlowsCommand: ReportingCommand {
                 selvage flows 10.0.1.11 --host h2
             """)
 
-    @Argument(help: "Show only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
+    @Argument(
+        help: "Show only flows whose port, match or actions contain this text, such as 10.0.0.1, acme/web or drop.")
     var matching: String?
     @OptionGroup var output: OutputOptions
-    @Flag(help: "Also list standing flows, which are preinstalled for traffic that arrives from tunnels.") var all = false
+    @Flag(help: "Also list standing flows, which are preinstalled for traffic that arrives from tunnels.") var all =
+        false
     @Flag(help: "Include health checks. JSON and YAML output always includes them.") var checks = false
     @OptionGroup var node: NodeOptions
 

@@ -59,7 +59,7 @@ struct DeleteCommand: ReportingCommand {
         if dryRun {
             let plan = try await client.edit(
                 .delete, kind, try Objects.name(name, of: kind), ["cascade": .boolean(cascade)],
-                query: [("dryRun", "true")])
+                query: [("dryRun", "true")] + forcing.query)
             return try output.show(plan) { Plans.show(plan) }
         }
         let query = waiting.query + forcing.query + (cascade ? [("cascade", "true")] : [])

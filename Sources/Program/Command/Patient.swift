@@ -164,7 +164,9 @@ extension Patient {
         let state = (try? files?.state.get()) ?? ClusterState()
         self.init(name: identity?.name ?? ClusterCommand.hostName)
         if case .failure(let error)? = files?.identity {
-            examination.problems = [NodeProblem(name, briefly(error), remedy: "restore it from a backup, or join the cluster again")]
+            examination.problems = [
+                NodeProblem(name, briefly(error), remedy: "restore it from a backup, or join the cluster again")
+            ]
         } else if case .failure(let error)? = files?.state {
             examination.problems = [NodeProblem(name, "a copy of its state can't be read: \(briefly(error))")]
         }

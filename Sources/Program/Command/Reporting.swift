@@ -80,5 +80,7 @@ func confirm(_ question: String, _ isSure: Bool) throws {
 }
 
 func noteSilent(_ hosts: [String]) {
-    if !hosts.isEmpty { note("no response from \(hosts.joined(separator: ", ")): traffic that enters there isn't included") }
+    if !hosts.isEmpty {
+        note("no response from \(hosts.joined(separator: ", ")): traffic that enters there isn't included")
+    }
 }

@@ -32,7 +32,8 @@ struct InstallOptions: ParsableArguments {
 /// `selvage install`.
 struct InstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "install", abstract: "Install or upgrade Selvage from this binary, with its service, plugins and shell completions.",
+        commandName: "install",
+        abstract: "Install or upgrade Selvage from this binary, with its service, plugins and shell completions.",
         discussion: """
             Requires root. Restarts the service if it is running. Fails if Selvage was installed by a package manager.
 

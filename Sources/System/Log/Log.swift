@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 @_exported import Logging
 
-/// The loggers of a node, one for each component. docs/logging.md lists the components and the common fields.
+/// The loggers of a node, one for each component. docs/how-to/logging.md lists the components and the common fields.
 package enum Log {
     /// The log of this process. It discards everything until it is configured, so commands and tests stay silent.
     package static let output = LogOutput()

@@ -30,7 +30,7 @@ package struct DHCPRelayAgent: Sendable {
     package enum Refusal: String, Error {
         case malformed = "the message is malformed"
         case loop = "it has passed this relay before, or too many others"
-        case forOthers = "a machine in a security group may ask only for itself"
+        case forOthers = "a workload in a security group may request only its own lease"
         case forgedOption = "it has option 82, but no relay's address"
         case otherRelay = "it is meant for another relay"
     }

@@ -138,7 +138,9 @@ package struct PacketDescription: Sendable, Equatable {
             }
         }
         guard hasDestination else { throw fail("the destination is missing") }
-        if let source, source.family != destination.family { throw fail("source and destination have different address families") }
+        if let source, source.family != destination.family {
+            throw fail("source and destination have different address families")
+        }
         guard vlan <= 4094 else { throw fail("VLAN \(vlan) does not exist") }
     }
 

@@ -116,8 +116,8 @@ def slips(c):
 def checking(c):
     files = glob.glob(f"{ROOT}/cluster-examples/*.yaml") + [f"{ROOT}/Tests/Compatibility/Fixtures/objects.yaml"]
     files.append(saved(c, c.ask("n1", "export", "--tenant", "acme")))
-    check("check needs no cluster", c.run("check", *files).count("no mistakes") == len(files))
-    for peer, status, words in ("192.0.2.1", 0, "no mistakes"), ("x", 1, "underlay peer 1"):
+    check("check needs no cluster", c.run("check", *files).count("no errors") == len(files))
+    for peer, status, words in ("192.0.2.1", 0, "no errors"), ("x", 1, "underlay peer 1"):
         underlay = f"loopback: 198.51.100.1\nas: 65001\npeers: [{{ address: {peer}, as: 65000 }}]"
         done = subprocess.run([sys.argv[1], "check", "-"], input=underlay, capture_output=True, text=True)
         check(f"check reads an underlay file: {words}", done.returncode == status and words in done.stdout + done.stderr)
@@ -160,7 +160,7 @@ def tenants(c):
             lambda: tenant("diff", "--keep", saved(c, "tenants: { provider: { routers: { private: {} } } }")))
     refused("a hidden password is never stored", "password is hidden", 1, lambda: c.ask("n1", "apply", saved(c, plain.replace("65100", "65101"))))
     refused("a provider's manifest cuts no tenant off", "--cascade", 1, lambda: c.ask("n1", "apply", saved(c, "tenants: { provider: {} }")))
-    check("a cascade tells what went with it", "with it: port acme/gw/" in c.ask("n1", "delete", "router", "provider/edge", "--cascade"))
+    check("a cascade tells what went with it", "also deleted: port acme/gw/" in c.ask("n1", "delete", "router", "provider/edge", "--cascade"))
     context = ssl.create_default_context(cafile=authorities)
     links = [http.client.HTTPSConnection("192.0.2.1", 7421, context=context, timeout=20) for _ in range(260)]
     for link in links:
@@ -199,7 +199,7 @@ def leaving(c):
     wait_for(lambda: c.roles("n1").get("n4") == "voter", 20, "n4 votes")
     c.kill("n2")
     wait_for(lambda: c.ask("n1", "cluster", "remove", "n2"), 20, "n2 is removed")
-    check("status names ports without a node", "n2: has no node" in c.ask("n1", "status"))
+    check("status names ports without a node", "n2: has bound ports but no node" in c.ask("n1", "status"))
     refused("unless ports are left there", "--name n2", 1, lambda: c.join("n5", "n1"))
 
 

@@ -256,7 +256,7 @@ def revoked_without_record(c):
 def wrong_revocations(c):
     """a wrong name, a node's certificate and a file without a certificate revoke nothing"""
     equal(fails(lambda: revoke(c, "beef")).code, 3)
-    assert "nodes are removed" in fails(lambda: revoke(c, f"{c.data('n2')}/node.crt")).text
+    assert "to revoke a node, remove it" in fails(lambda: revoke(c, f"{c.data('n2')}/node.crt")).text
     assert "has no certificate" in fails(lambda: revoke(c, f"{c.data('n2')}/node.json")).text
     for body in {}, {"serial": "0"}, {"serial": "x\n"}, {"certificate": "x"}:
         equal(c.request("n1", "POST", "/v1/cluster/clients/revoke", body)[0], 422)

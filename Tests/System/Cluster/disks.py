@@ -242,7 +242,7 @@ def cloned(c):
     c.start("n2")
     c.put("n1", "after")
     check("a clone with more starts doesn't displace the original", c.knows("n2", "after") and c.until_well())
-    check("which isn't told to wipe itself, and needn't start again", "wipe" not in c.log("n2") and "starting again" not in c.log("n2"))
+    check("which isn't told to wipe itself, and needn't start again", "wipe" not in c.log("n2") and "has seen start number" not in c.log("n2"))
     check("the clone is told to stop", "systemctl disable" in c.alarm("clone", "clone")["remedy"])
 
 

@@ -80,7 +80,7 @@ def dropping(host, *matches, hook="input"):
 def follow(result, name):
     """Types the command at the end of a remedy."""
     finding = next(each for each in result["problems"] if each["check"] == name)
-    words = finding["remedy"].rsplit(": ", 1)[1] if name != "mtu" else finding["remedy"].split("cluster's: ")[1]
+    words = finding["remedy"].rsplit(": ", 1)[1] if name != "mtu" else finding["remedy"].split("cluster's MTU: ")[1]
     c.places[finding["host"]].run("sh", "-c", words.replace("selvage apply -", f"{c.binary} apply - --wait --socket {c.socket('n1')}"))
 
 
@@ -131,7 +131,7 @@ def alone():
     holder = subprocess.Popen(c.places["a"].command(sys.executable, "-c", hold))
     try:
         c.places["a"].run("ip", "link", "add", "vx0", "up", "type", "vxlan", "id", "5", "dstport", "4789")
-        finds("programs on our ports are named", "a", f"(process {holder.pid}) has this port", "(vx0) has this port")
+        finds("programs on our ports are named", "a", f"(process {holder.pid}) is using this port", "(vx0) is using this port")
         check("unless the node won't need these", doctor("a", "--api-port", "8421", "--tunnel", "gre")["isHealthy"])
     finally:
         holder.kill()
@@ -155,7 +155,7 @@ def two_doctors():
         check("they find what is closed at either end", [each.split(" of ")[0] for each in found] == ["TCP 7421", "UDP 4789 (VXLAN)", "UDP 7420"]
               and a in found[1] and b in found[2] and measured(theirs()) == found)
     with waiting("b", "192.0.2.99"):
-        finds("a doctor serves only those that it waits for", "a", "it doesn't wait for", arguments=[b])
+        finds("a doctor serves only those that it waits for", "a", "it isn't waiting for", arguments=[b])
     finds("an address without doctor or node", "a", "nothing listens there", arguments=[b])
     for host, address in ("a", "2001:db8::a"), ("b", "2001:db8::b"):
         c.places[host].run("ip", "address", "add", f"{address}/64", "dev", "eth0", "nodad")
@@ -188,7 +188,7 @@ def before_join():
 def closed_ports():
     with dropping("n2", "udp dport 7420"), dropping("n3", "udp dport 4789", "tcp dport 7421"):
         result = finds("closed ports are named, each with its host", "n1", "UDP 7420 of n2: no packet from n1, n3 arrives",
-                       "UDP 4789 (VXLAN) of n3 at 192.0.2.3: no packet from n1, n2 arrives", "TCP 7421 of n3: connections from n1, n2 get no answer")
+                       "UDP 4789 (VXLAN) of n3 at 192.0.2.3: no packet from n1, n2 arrives", "TCP 7421 of n3: connections from n1, n2 time out")
         for name in "udp", "tunnel", "api":
             follow(result, name)
         content("and their remedies work")
@@ -263,19 +263,19 @@ def older_node():
         c.binary = new
     result = content("a node of a release is no problem")
     check("and is named as not checked", [each["thing"] for each in result["findings"] if each["severity"] == "unchecked"] == ["node old"])
-    check("also by a new command on its host", any("has no doctor" in each["reason"] for each in doctor("old")["findings"]))
+    check("also by a new command on its host", any("lacks selvage doctor" in each["reason"] for each in doctor("old")["findings"]))
 
 
 def hanging_node():
     c.processes["n3"].send_signal(signal.SIGSTOP)
-    expect("a node that hangs", "n1", lambda result: any("doesn't answer n1, n2" in each for each in measured(result)))
-    finds("and from its own host", "n3", "node n3: the node did not answer in time")
+    expect("a node that hangs", "n1", lambda result: any("doesn't respond to n1, n2" in each for each in measured(result)))
+    finds("and from its own host", "n3", "node n3: the node did not respond in time")
     c.processes["n3"].send_signal(signal.SIGCONT)
 
 
 def closed_tcp():
     with dropping("n3", "tcp dport 7420"):
-        expect("closed TCP 7420", "n1", lambda result: "TCP 7420 of n3: connections from n1, n2 get no answer" in measured(result))
+        expect("closed TCP 7420", "n1", lambda result: "TCP 7420 of n3: connections from n1, n2 time out" in measured(result))
         expect("seen from behind it", "n3", lambda result: any("peer port of n3" in each["remedy"] for each in result["problems"]))
 
 

@@ -34,8 +34,8 @@ def growing(c):
     c.run("cluster", "join", token, *c.place("n4"))
     c.start("n4")
     wait_for(lambda: c.roles("n1").get("n4") == "learner", 20, "n4 is a learner")
-    refused("a token is for one node", "used already", 1, lambda: c.run("cluster", "join", token, *c.place("n5")))
-    refused("a token that was changed is refused", "none of this cluster", 1, lambda: c.run(
+    refused("a token is for one node", "already used", 1, lambda: c.run("cluster", "join", token, *c.place("n5")))
+    refused("a token that was changed is refused", "doesn't belong to this cluster", 1, lambda: c.run(
         "cluster", "join", token.replace(token.split(".")[2], "00" * 24), *c.place("n5")))
     shutil.rmtree(c.data("n5"), ignore_errors=True)
     c.ask("n2", "cluster", "promote", "n4")
@@ -300,7 +300,7 @@ def impostors(c):
     shutil.move(c.data("n4"), c.data("kept"))
     shutil.move(c.data("old"), c.data("n4"))
     c.start("n4")
-    says(c, "n4", "starting again")
+    says(c, "n4", "has seen start number")
     wait_for(lambda: c.get("n4", "/readyz")[0] == 200, 20, "n4 has a leader")
     check("a restored disk is noticed, and catches up")
     c.kill("n4")
@@ -314,7 +314,7 @@ def impostors(c):
     says(c, "n4", "this member has lost its log")
     check("a wiped disk is refused and told why")
     c.ask("n1", "cluster", "remove", "n4", "--yes")
-    refused("a name is free again only when its node was removed", "is the name of node", 1, lambda: c.run(
+    refused("a name is free again only when its node was removed", "is already the name of node", 1, lambda: c.run(
         "cluster", "join", c.ask("n1", "cluster", "token"), *c.place("n4")[:1], "n3", *c.place("n4")[2:-1], c.data("n5")))
     shutil.rmtree(c.data("n4"))
     shutil.rmtree(c.data("n5"), ignore_errors=True)

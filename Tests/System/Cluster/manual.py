@@ -59,7 +59,7 @@ for server in servers.values():
 
 machine = n1.machine("10.0.1.11")
 servers["n2"].machine("10.0.1.12")
-play("docs/first-cluster.md")
+play("docs/tutorials/first-cluster.md")
 check("the machines reach each other", reaches(machine, "10.0.1.12"))
 n1.run("systemctl restart selvage")
 check("also with the options of the page", reaches(machine, "10.0.1.12") and "--threads 2" in n1.run("pgrep -a selvage"))

@@ -21,7 +21,7 @@ selvage("lab", "up", f"{ROOT}/Tests/Compatibility/Surface/lab.yaml")
 selvage("cluster", "certs", "--issue", "reader", "--out", work)
 with open(f"{work}/selvage.key", "w") as file:
     file.write(selvage("cluster", "keys", "create", "prometheus"))
-settings = yaml.safe_load(dict(blocks(page("docs/monitoring.md")))["yaml"].replace("/etc/prometheus", work))
+settings = yaml.safe_load(dict(blocks(page("docs/how-to/monitoring.md")))["yaml"].replace("/etc/prometheus", work))
 targets = [node["apiAddress"] for node in json.loads(selvage("cluster", "list", "--json"))]
 settings["scrape_configs"][0].update(static_configs=[{"targets": targets}], scrape_interval="1s")
 with open(f"{work}/prometheus.yml", "w") as file:

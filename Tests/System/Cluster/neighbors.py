@@ -235,7 +235,7 @@ def probes(lan):
     host, vm = start(lan)
     taps = [socket_at(place, socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)) for place in (lan.router, vm)]
     for rule, words in (
-        ("ct direction reply ct status snat drop", "egress by eth0"),
+        ("ct direction reply ct status snat drop", "egress via eth0"),
         ("meta nfproto ipv6 ct status dnat reject", "published port 81 on eth0 (IPv6)"),
         ("tcp dport 81 reject with tcp reset", "published port 81"),
         ("tcp sport 81 drop", "published port 81"),

@@ -48,7 +48,7 @@ def way_out(lan):
         twins = [connect(machine, FAR[family], 80, socket.SOCK_STREAM, 20_000 + family) for machine in (a1, b1)]
         check("two tenants use one address and port at once", all(say(twin) for twin in twins * 2))
         check("errors of routers come back", ROUTER[family] in a1.run("traceroute", "-n", "-q1", "-N1", "-w1", "-m4", FAR[family]))
-    check("trace follows to the card", "leaves by eth0" in lan.ask("n1", "trace", "a/web/a2", f"tcp to {FAR[4]}:80"))
+    check("trace follows to the card", "leaves via eth0" in lan.ask("n1", "trace", "a/web/a2", f"tcp to {FAR[4]}:80"))
     flows = lan.ask("n1", "flows").count(FAR[4][:4])
     assert all(ask(a1, FAR[4], 80) for _ in range(50))
     check("connections need no flows of their own", lan.ask("n1", "flows").count(FAR[4][:4]) < flows + 10)
@@ -156,15 +156,15 @@ def way_in(lan):
     check("until it ends", answers("one", lan.far, host_address(1), 8080) and lan.calm("n1", "published"))
     lan.apply({"tenants": {"b": tenant(publish=[{"port": 81, "to": "web/other"}], links=[])}})
     check("a port without a route is a problem", lan.alarm("n1", "published", "no route to b/web/other"))
-    refused("a port is published once", "published by a/gw already", 1,
+    refused("a port is published once", "already published by a/gw", 1,
             lambda: lan.apply({"tenants": {"b": tenant(publish=[{"port": 80, "to": "web/other"}])}}))
 
 
 def shared_card(lan):
     lan.build(3)
-    manifest = next(text for _, text in blocks(page("docs/outside.md")) if "card: eth0" in text)
+    manifest = next(text for _, text in blocks(page("docs/how-to/internet-access.md")) if "nic: eth0" in text)
     lan.apply(manifest)
-    refused("a loop through the LAN", "frames may circle", 1,
+    refused("a loop through the LAN", "may cause a loop", 1,
             lambda: lan.apply(manifest.replace(", segment: lan", "", 1)))
     www = lan.container("n3", "www", "home/web", ips=["10.0.1.11"])
     check("machines leave with the router's address", answers("far 192.0.2.50", www, FAR[4], 80))

@@ -38,7 +38,7 @@ def ports(lan, own):
     lan.cni("ADD", "n1", "proxy", "shop/front", "eth1", portMappings=mapping(3000))
     check("one of a container's networks publishes",
           all(answers("proxy", lan.far, host_address(1, family), 3000) for family in (4, 6)) and lan.calm("n1", "published"))
-    refused("no other container gets its port", "leads to shop/", 1, lambda: lan.cni("ADD", "n1", "thief", "shop/front", portMappings=mapping(3000)))
+    refused("no other container gets its port", "is already forwarded to shop/", 1, lambda: lan.cni("ADD", "n1", "thief", "shop/front", portMappings=mapping(3000)))
     local = lan.container("n1", "local", "shop/front", portMappings=mapping(3001, hostIP="127.0.0.1"))
     check("machines reach published ports", all(answers("proxy", client, address, 3000) for client in (proxy, local) for address in own))
     check("127.0.0.1 is for the host alone", answers("local", host, "127.0.0.1", 3001) and not ask(lan.far, host_address(1), 3001))

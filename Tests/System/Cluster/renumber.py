@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Hosts get other addresses, by the commands of docs/renumbering.md.   renumber.py BINARY [full | PART...]
+"""Hosts get other addresses, by the commands of docs/how-to/renumbering.md.   renumber.py BINARY [full | PART...]
 
 The parts are alarm, page, mistakes, absent and alone. The first two run by default, all with `full`.
 """
@@ -132,7 +132,7 @@ def alarm(site):
 def play(site):
     addresses = {name: site.places[name].address for name in NAMES}
     tunnels = dict(addresses)
-    examples = blocks(page("docs/renumbering.md"))
+    examples = blocks(page("docs/how-to/renumbering.md"))
     assert len(examples) >= 4
     for _, text in examples:
         for prompt, line in re.findall(r"^(\w+)\$ (.*)", text, re.MULTILINE):
@@ -164,8 +164,8 @@ def mistakes(site):
     refused("a running node isn't renumbered", "stop it first", 1, renumber("n3=192.0.2.3"))
     site.move("n3", "192.0.2.13")
     before = identity()
-    refused("an address that the host lacks is refused", "192.0.2.31, which is on no interface", 1, renumber("n3=192.0.2.31"))
-    refused("so is a line that forgets this host", "192.0.2.3, which is on no interface", 1, renumber("n2=192.0.2.12"))
+    refused("an address that the host lacks is refused", "192.0.2.31, which is not on any interface", 1, renumber("n3=192.0.2.31"))
+    refused("so is a line that forgets this host", "192.0.2.3, which is not on any interface", 1, renumber("n2=192.0.2.12"))
     refused("an unknown host", "no such node", 1, renumber("n3=192.0.2.13 n4=192.0.2.14"))
     refused("an unknown zone", "no tunnel address in zone", 1, renumber("n3=192.0.2.13 --tunnel n3/far=192.0.2.13"))
     refused("one address for two hosts", "would both have", 1, renumber("n3=192.0.2.13 n1=192.0.2.13"))

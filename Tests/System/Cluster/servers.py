@@ -55,7 +55,7 @@ class Server:
         self.network.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
         # The mount is private: outside, the directory stays empty, and nothing that is removed is this machine's.
         subprocess.run(f"ip link set {self.name} master switch up && cd {work} && mkdir root clone && mount --bind -o ro {root} root && "
-                       f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/Packaging {ROOT}/docs {ROOT}/README.md {ROOT}/SECURITY.md {ROOT}/RELEASES {ROOT}/CHANGELOG.md {ROOT}/cluster-examples clone", shell=True, check=True)
+                       f"cp -r {ROOT}/Makefile {ROOT}/.ci {ROOT}/Packaging {ROOT}/docs {ROOT}/*.md {ROOT}/LICENSE {ROOT}/RELEASES {ROOT}/cluster-examples clone", shell=True, check=True)
         enter = "".join(f"mkdir -p {group}; echo 0 >{group}/cgroup.procs; " for group in control_groups("/".join(work.split("/")[-2:])))
         self.process = subprocess.Popen(
             ["sh", "-ec", enter + 'exec "$@"', "boot",

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Types the commands of docs/small-clusters.md on three hosts, and takes their power away in between.   small.py BINARY"""
+"""Types the commands of docs/how-to/small-clusters.md on three hosts, and takes their power away in between.   small.py BINARY"""
 import os
 import re
 import shlex
@@ -73,7 +73,7 @@ def tunnel_is(state):
 
 
 isolate()
-one, two, meanwhile, third = (text for _, text in blocks(page("docs/small-clusters.md")))
+one, two, meanwhile, third = (text for _, text in blocks(page("docs/how-to/small-clusters.md")))
 with tempfile.TemporaryDirectory() as directory:
     c = Hosts(os.path.abspath(sys.argv[1]), directory)
     try:
@@ -90,7 +90,7 @@ with tempfile.TemporaryDirectory() as directory:
         wait_for(lambda: not c.status("n1").get("leader"), 20, "the loss of the leader")
         check("the survivor of two announces", announces("n1"))
         refused("and refuses changes", "quorum", 5, change)
-        check("the page's commands work without a majority", "its host n2 doesn't answer" in play(meanwhile))
+        check("the page's commands work without a majority", "its host n2 doesn't respond" in play(meanwhile))
         c.kill("n1")
         c.start("n1")
         check("it forwards after a restart", reaches(machines[0], "10.0.1.12"))

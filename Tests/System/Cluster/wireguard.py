@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Moves the tunnels of a running cluster into WireGuard as docs/underlay.md says, and listens at the switch.   wireguard.py BINARY"""
+"""Moves the tunnels of a running cluster into WireGuard as docs/how-to/underlay.md says, and listens at the switch.   wireguard.py BINARY"""
 import os
 import socket
 import subprocess
@@ -32,7 +32,7 @@ c = Hosts(os.path.abspath(sys.argv[1]), os.environ["SELVAGE_ISOLATED"])
 apply = lambda text: c.request("n1", "POST", "/v1/apply?wait=true", dict(blocks(text))["yaml"])[1]["applied"]
 c.found("n1")
 c.join("n2", "n1")
-apply(page("docs/first-cluster.md"))
+apply(page("docs/tutorials/first-cluster.md"))
 for own in 2, 1:
     machine = c.machine(f"n{own}", f"tap{own}", f"52:54:00:00:00:0{own}", f"10.0.1.1{own}/24")
     c.ask("n1", "bind", f"acme/web/vm{own}", f"n{own}", f"tap{own}", "--wait")
@@ -44,7 +44,7 @@ for own, other in (1, 2), (2, 1):
     wait_for(lambda: host.run("wg", "show", f"wg{own}"), 10, "WireGuard")
     host.run("sh", "-ec", f"cd {c.directory}; ip address add 10.99.0.{own}/24 dev wg{own}; ip link set wg{own} up; "
              f"wg set wg{own} listen-port 51820 private-key key{own} peer $(cat public{other}) endpoint 192.0.2.{other}:51820 allowed-ips 10.99.0.{other}")
-apply(page("docs/underlay.md").split("\n## Inside a VPN")[1].split("\n## ")[0])
+apply(page("docs/how-to/underlay.md").split("\n## Inside a VPN")[1].split("\n## ")[0])
 check("tunnels between WireGuard addresses can't", not is_readable())
 c.stop()
 finish()

@@ -11,7 +11,7 @@ from checks import check, finish
 from cluster import wait_for
 from servers import ROOT, Server, blocks, isolate, page, reaches
 
-MANUAL = "".join(page(name) for name in glob.glob("docs/*.md", root_dir=ROOT))
+MANUAL = "".join(page(name) for name in glob.glob("docs/*/*.md", root_dir=ROOT))
 # The year begins with the last release, so the network is that of its manual.
 RELEASE = next(line.split()[1] for line in page("RELEASES").splitlines() if line[:1].isdigit())
 NETWORK = dict(blocks(subprocess.check_output(["git", "show", f"{RELEASE}:docs/first-cluster.md"], cwd=ROOT, text=True)))["yaml"]
@@ -111,7 +111,7 @@ works("all nodes have restarted, and get a new secret")
 
 servers["n2"].destroy()
 works("a node is lost")
-check("status says so", "n2: its node doesn't answer" in on("n1", "selvage status"))
+check("status says so", re.search("n2: its node (doesn't answer|isn't responding)", on("n1", "selvage status")))
 wait_for(lambda: on("n1", "selvage cluster remove n2"), 30, "the removal")
 join("n4", 2, "n1", new)
 works("another server has its address")

@@ -99,8 +99,8 @@ def mend_and_undo(page, look):
     click(page, "Undo…")
     shows(page, re.compile("Closes.*tcp 5432"))
     look(page)
-    click(page, "Take it back")
-    shows(page, "taken back", ".notice")
+    click(page, "Undo revision")
+    shows(page, "was undone", ".notice")
     wait_for(lambda: not connects(), "the connection is dropped again")
 
 
@@ -185,7 +185,7 @@ def controls():
     click(page, "Drain")
     shows(page, "draining")
     assert "drain" in lab.ask("member", "acme/www")
-    click(page, "Use again")
+    click(page, "Enable")
     wait_for(lambda: "drain" not in lab.ask("export", "--tenant", "acme"), "the member is used again")
     visit(page, SQL1)
     click(page, "Disable")
@@ -252,7 +252,7 @@ def strangers():
     assert [status("/"), status("/v1/export"), status("/v1/export", Authorization="Bearer 00"), status("/metrics")] == [200, 401, 401, 404]
     lab.ask("cluster", "certs", "--issue", "person", "--role", "viewer", "--out", lab.work)
     files = ["--cert", lab.work / "person.crt", "--key", lab.work / "person.key"]
-    for site, word in ("same-origin", "certificate person"), ("cross-site", "another site"), ("same-site", "another site"):
+    for site, word in ("same-origin", "certificate person"), ("cross-site", "cross-site requests"), ("same-site", "cross-site requests"):
         assert word in subprocess.check_output(["curl", "--noproxy", "*", "-ks", *files, "-H", f"Sec-Fetch-Site: {site}", API + "v1/session"], text=True)
     # This browser only copies the file that it is told to open.
     lab.console("--server", urlsplit(API).netloc, "--ca", lab.work / "authorities.pem", *files, browser=f"cp -pt {lab.work}")
@@ -276,12 +276,12 @@ def outage():
     visit(page, "map")
     with lab.refusals("net::", "502", "503"):
         lab.ask("lab", "kill", "h1")
-        shows(page, "No answer from the node", ".banner")
+        shows(page, "No response from the node", ".banner")
         shows(page, "sql1")
-        shows(local, re.compile("the node of h1 doesn't answer.*selvage doctor"))
+        shows(local, re.compile("the node on h1 isn't responding.*selvage doctor"))
         audit(local)
         visit(local, "map?from=sql1&to=sql2")
-        shows(local, "the node of its host doesn't answer", "aside")
+        shows(local, "the node on its host isn't responding", "aside")
         lab.ask("lab", "kill", "h3")
         shows(local, "has no leader", ".banner")
         for host in "h1", "h3":

@@ -1,4 +1,4 @@
-"""The promises of docs/encryption.md. Each scene gets hosts without a cluster, and the listener at their switch."""
+"""The promises of docs/how-to/encryption.md. Each scene gets hosts without a cluster, and the listener at their switch."""
 import base64
 import os
 import re
@@ -72,7 +72,7 @@ class Stream:
 
 def switching(listener, h1, h2):
     found([h1, h2])
-    command = next(text for _, text in blocks(page("docs/encryption.md")) if "encrypt: true" in text).strip()
+    command = next(text for _, text in blocks(page("docs/how-to/encryption.md")) if "encrypt: true" in text).strip()
     for tunnel in "vxlan", "gre":
         apply(h1, tunnel=tunnel)
         for host in h1, h2:
@@ -119,12 +119,12 @@ def missing(listener, h1, h2, h3):
     found([h1, h2, h3])
     soon(lambda: "1 more may fail" in h1.selvage("cluster status"), "three voters")
     h3.stop()
-    check("a stopped node holds the switch up", is_held_up(h1, "h3: its node doesn't answer", encrypt=True))
+    check("a stopped node holds the switch up", is_held_up(h1, "h3: its node doesn't respond", encrypt=True))
     refused("so it does for a manifest that changes something else", "h3: its", 1, lambda: apply(h1, seconds=1, encrypt=True, tenants={"b": {"bridges": {"b": {}}}}))
     h3.start()
     check("its start ends that", all_up(h1, h2, h3))
     h3.stop()
-    check("switching off waits too", is_held_up(h1, "h3: its node doesn't answer", encrypt=False))
+    check("switching off waits too", is_held_up(h1, "h3: its node doesn't respond", encrypt=False))
     check("and can be taken back without it", apply(h1, encrypt=True) and all(tunnel["encrypted"] for tunnel in h1.tunnels()))
     apply(h1, zones={"far": {"encrypt": False}},
           hosts={"h8": {"zones": {"far": "198.17.0.8"}}, "h1": {"zones": {"default": h1.address, "far": h1.address}}})
@@ -270,7 +270,7 @@ def ipv6(listener, h1, h2):
     check("and TCP", stream.goes_on())
     stream.end()
     check("doctor tries it", "encrypted tunnel packets arrive in 2 directions" in h1.run(f"selvage doctor --socket {h1.socket} || true"))
-    refused("it can't be switched off", "only encrypted tunnels go over IPv6", 1, lambda: apply(h1, encrypt=False))
+    refused("it can't be switched off", "only encrypted tunnels support IPv6", 1, lambda: apply(h1, encrypt=False))
     check("the listener reads nothing", not listener.take())
 
 

@@ -19,7 +19,7 @@ class Containerd:
 prepare("runtimes")
 n1, n2, n3 = hosts = cluster("runtimes")
 for host in n1, n2:
-    host.run("rm -f /etc/cni/net.d/*; cat >/etc/cni/net.d/web.conflist", documented("containers.md", "json").replace('"bridge"', '"keep": 2, "bridge"'))
+    host.run("rm -f /etc/cni/net.d/*; cat >/etc/cni/net.d/web.conflist", documented("how-to/containers.md", "json").replace('"bridge"', '"keep": 2, "bridge"'))
     host.run("cat >/etc/containerd/config.toml; systemctl start containerd", """version = 2
         [plugins."io.containerd.grpc.v1.cri"]
         sandbox_image = "localhost/tiny:latest"

@@ -24,7 +24,7 @@ from rack import (
     wait_for,
 )
 
-PAGE = servers.page("docs/first-cluster.md")
+PAGE = servers.page("docs/tutorials/first-cluster.md")
 FAR = "198.51.100.10"
 # The state of a host before the first day. A small image stands in for the manual's.
 HOST = f"""
@@ -68,7 +68,7 @@ def follow_manual():
         return host.run(line(words).replace("TOKEN", token))
 
     each(lambda host: enter(host, "apt install ./"), hosts)
-    n2.run("echo 'OPTIONS=--datapath userspace' >/etc/selvage/node.env; cat >network.yaml", documented("first-cluster.md", "yaml"))
+    n2.run("echo 'OPTIONS=--datapath userspace' >/etc/selvage/node.env; cat >network.yaml", documented("tutorials/first-cluster.md", "yaml"))
     enter(n1, "cluster init")
     enter(n1, "enable --now")
     enter(n2, "--name n2", enter(n1, "cluster token"))
@@ -102,7 +102,7 @@ def reboot(host):
 def cloud_image(work):
     """A guest in a guest would be too slow. This one runs beside n2, whose unused second card stands in for its tap."""
     output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{work}/own-key")
-    manifest = re.sub(r"ssh-ed25519 [^\]\n]*", output("cat", f"{work}/own-key.pub"), documented("cloud-init.md", "yaml"))
+    manifest = re.sub(r"ssh-ed25519 [^\]\n]*", output("cat", f"{work}/own-key.pub"), documented("how-to/cloud-init.md", "yaml"))
     n2.run("ip link set eth1 name tap0; ip link set tap0 up; selvage apply - --wait; selvage bind acme/web/vm1 n2 tap0 --wait", manifest)
     output("sh", "-ec", "ip tuntap add vm mode tap; ip link set vm master cable up")
     image = os.environ["IMAGE"]
@@ -111,14 +111,14 @@ def cloud_image(work):
         "-kernel", f"{image}/kernel", "-initrd", f"{image}/initrd", "-append", "root=/dev/vda rw console=ttyS0 quiet mitigations=off",
         "-drive", f"file={image}/disk,format=raw,if=virtio,snapshot=on,cache=unsafe", "-serial", f"file:{work}/vm.console",
         "-nic", "tap,ifname=vm,script=no,downscript=no,model=virtio-net-pci",
-        "-smbios", re.search(r"-smbios '(.*?)'", servers.page("docs/cloud-init.md"))[1]], env=os.environ | {"TMPDIR": work})
+        "-smbios", re.search(r"-smbios '(.*?)'", servers.page("docs/how-to/cloud-init.md"))[1]], env=os.environ | {"TMPDIR": work})
     ssh = ["ssh", "-F", "none", "-i", f"{work}/own-key", "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null", "-oConnectTimeout=20", "-oBatchMode=yes"]
     said = wait_for(lambda: far.run("sh", "-c", '"$@" || { sleep 3; false; }', "-", *ssh, "-p", "2222", "debian@192.0.2.1", "hostname; cat /etc/motd"), 600, "a login")
     check("cloud-init gets name, key and user data, and ssh logs in from outside by the other host", said.split("\n") == ["vm1", "Welcome"])
 
 
 def shared_card():
-    manifest = next(text for _, text in servers.blocks(servers.page("docs/outside.md")) if "card: eth0" in text)
+    manifest = next(text for _, text in servers.blocks(servers.page("docs/how-to/internet-access.md")) if "nic: eth0" in text)
     n1.run("selvage apply - --wait", manifest)
     n1.run("""docker network create -d selvage --ipam-driver selvage --ipam-opt bridge=home/web --subnet 10.0.1.0/24 home
         docker run -d --network home --ip 10.0.1.11 nginx:alpine""")

@@ -82,7 +82,7 @@ def tempest(way, public, suites, prefix="/usr"):
 
 
 def node():
-    lines = documented("openstack.md", "sh")
+    lines = documented("how-to/openstack.md", "sh")
     n1.run(f"{lines}\nexport -p | grep ' OS_' >/srv/openrc; systemd-run /opt/tests/token-proxy")
     check("node: the client logs in with a key", cloud.show("network", "web"))
     check("node: a network has a smaller MTU", create("network", "small --mtu 1300")["mtu"] == 1300)
@@ -97,13 +97,13 @@ def settings(way):
     """Each takes effect, or is refused with its reason."""
     group = create("security group", "office")["id"]
     for kind, options, reason in [
-        ("network", "big --mtu 500", "Selvage carries"),
+        ("network", "big --mtu 500", "Selvage supports 576"),
         ("subnet", "far --network web --subnet-range 198.18.0.8/29 --gateway 198.18.9.1", "gateway within"),
         ("port", "boot --network web --extra-dhcp-option name=bootfile-name,value=x", "DHCP options"),
         ("security group", "loose --stateless", "are stateful"),
         ("security group rule", f"{group} --remote-address-group {create('address group', 'office')['id']}", "a rule for each network"),
         ("security group rule", f"{group} --protocol ipv6-frag --ethertype IPv6", "extension headers"),
-        ("security group rule", f"{group} --protocol dccp --dst-port 5", "no ports of"),
+        ("security group rule", f"{group} --protocol dccp --dst-port 5", "cannot match ports"),
     ]:
         refused(f"{way}: {kind} is refused: {reason}", reason, 1, lambda: create(kind, options))
     small = create("network", "small --mtu 1300")["id"]
@@ -137,7 +137,7 @@ def burst(way):
 def server(name):
     prefix = newest if name == "pypi" else "/usr"
     way = f"Neutron {cloud.start_neutron(prefix)}"
-    for command in re.findall(r"^openstack (.*)", documented("openstack.md", "sh"), re.MULTILINE):
+    for command in re.findall(r"^openstack (.*)", documented("how-to/openstack.md", "sh"), re.MULTILINE):
         openstack(command)
     tempest(way, traffic(way), SUITES, prefix)
     trouble = n1.run("journalctl -u 'neutron*' -o cat | grep -E '(ERROR|WARNING) networking_selvage|networking_selvage/' || true")

@@ -22,8 +22,8 @@ for root, first, podman in ("runtimes", 1, Podman("podman 4", "cni")), ("trixie"
         if root == "trixie":
             host.run("podman network create -d selvage -o bridge=acme/web -o keep=2 web")
         else:
-            host.run("cat >>/etc/containers/containers.conf", documented("containers.md", "toml"))
-            host.run("cat >/etc/cni/net.d/web.conflist", documented("containers.md", "json").replace('"bridge"', '"keep": 2, "bridge"'))
+            host.run("cat >>/etc/containers/containers.conf", documented("how-to/containers.md", "toml"))
+            host.run("cat >/etc/cni/net.d/web.conflist", documented("how-to/containers.md", "json").replace('"bridge"', '"keep": 2, "bridge"'))
     life(podman, hosts)
     n3.run(f"{RUN} -d --name www --ip 10.0.1.80 --mac-address 02:00:00:00:00:80 -p 8080:80 --rootfs /srv/tiny {SERVE}")
     check("--ip, --mac-address and -p", serves(n3, "10.0.1.80", "127.0.0.1:8080") and ports(n3)["www"]["mac"] == "02:00:00:00:00:80")

@@ -65,8 +65,8 @@ def upgrade():
 
 def runtimes():
     found(hosts)
-    n1.run("cat >/etc/containers/containers.conf", documented("containers.md", "toml"))
-    n1.run("cat >/etc/cni/net.d/web.conflist", documented("containers.md", "json").replace('"bridge"', '"security": "www", "bridge"'))
+    n1.run("cat >/etc/containers/containers.conf", documented("how-to/containers.md", "toml"))
+    n1.run("cat >/etc/cni/net.d/web.conflist", documented("how-to/containers.md", "json").replace('"bridge"', '"security": "www", "bridge"'))
     each(lambda step: step[0].run(*step[1:]), [
         (n1, f"podman run -d --name www --network web --ip 10.0.1.80 --rootfs /srv/tiny {SERVE}; /opt/guest"),
         (n2, "/opt/guest </dev/null; virsh create /dev/stdin", domain(1).replace("</domain>", SLOW_CLOCK + "</domain>")),

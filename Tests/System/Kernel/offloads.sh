@@ -21,7 +21,7 @@ carries() {
     at a timeout 20 socat -u "$WORK/sent" "$1:$2:9000,retry=50,interval=0.1" && wait $! && cmp "$WORK/sent" "$WORK/got.$1"
 }
 at b sysctl -qw net.sctp.cookie_hmac_alg=none      # The guest loads no modules for hashes.
-# Packet sockets drop SCTP that is left to be cut. docs/underlay.md tells users to do this.
+# Packet sockets drop SCTP that is left to be cut. docs/how-to/underlay.md tells users to do this.
 [ "$1" = kernel ] || at a ethtool -K eth0 tx-sctp-segmentation off
 check "SCTP carries a file" carries SCTP 10.0.1.12 60K
 

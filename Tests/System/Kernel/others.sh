@@ -39,10 +39,10 @@ check "they were cut off for less than a second" test "$(grep -c 'bytes from' "$
 # Parts of it: a machine's port, and the tunnels' interface.
 at h1 ovs-dpctl del-if selvage va
 check "a port that was taken is added again" eventually 2 reached
-check "an alarm tells of it" eventually 2 told 'added again: va'
+check "an alarm tells of it" eventually 2 told 'were restored: va'
 at h1 ip link del sel-gre
 check "the tunnels' interface is made again" eventually 2 reached
-check "an alarm tells of that, too" eventually 2 told 'added again: sel-gre'
+check "an alarm tells of that, too" eventually 2 told 'were restored: sel-gre'
 
 # What the kernel's engine left would give machines each packet twice, and keep ports of tunnels.
 stop h1

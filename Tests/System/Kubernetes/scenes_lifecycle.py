@@ -124,7 +124,7 @@ def admission(k):
     pod = next(pod for pod in k.testbed.selvage_pods() if pod["spec"]["nodeName"] == "n3")
     bound = {"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"]}
     for spec, name, reason in [({"audiences": []}, "n3", "audience"), ({"boundObjectRef": None}, "n3", "isn't bound"),
-                               ({}, "n4", "bound to Node n3"), ({}, "n3", "still answers")]:
+                               ({}, "n4", "bound to Node n3"), ({}, "n3", "is still running")]:
         request = {"spec": {"audiences": ["selvage"], "boundObjectRef": bound} | spec}
         secret = k.api.request("POST", path("serviceaccounts", "kube-system", "selvage/token"), request)["status"]["token"]
         token = f"selvage-join.kubernetes.{secret.encode().hex()}.{before['authority']}@192.0.2.2:7421"

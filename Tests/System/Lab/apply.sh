@@ -38,7 +38,7 @@ refused() {   # refused NAME TEXT: the manifest on standard input must be refuse
     [ -n "$before" ] && [ "$(drawn)" = "$before" ] || fail "$1 changed the network"
 }
 sed 's/bridge: db/bridge: dbb/' "$work/good.yaml" | refused "an unknown reference" "did you mean t/db?"
-sed 's/ports: \[a, b\]/ports: [a, b, a]/' "$work/good.yaml" | refused "a duplicate name" "is there twice"
+sed 's/ports: \[a, b\]/ports: [a, b, a]/' "$work/good.yaml" | refused "a duplicate name" "appears twice"
 sed 's|bridge: db }|bridge: db, address: 10.0.1.129/25 }|' "$work/good.yaml" | refused "overlapping networks" "overlaps"
 sed 's|10.0.2.0/24|10.0.2.0/240|' "$work/good.yaml" | refused "a wrong prefix" "prefix length over 32"
 refused "an empty file" "the file is empty" </dev/null

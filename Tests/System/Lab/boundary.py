@@ -173,7 +173,7 @@ def closed_interfaces():
     run("h1", "ping -c 1 -W 0.2 ff02::1%vm", must=False)
     check("the host doesn't reach it", not drain(heard))
     check("and takes no router advertisements there", run("h1", "cat /proc/sys/net/ipv6/conf/vm/accept_ra").stdout == "0\n")
-    check("status lists the interface", "vm is closed" in status("h1"))
+    check("status lists the interface", "vm is isolated" in status("h1"))
     check("a tenant can't release it", run("h1", f"{hosts.BINARY} release h1 vm {as_tenant}", must=False).returncode == 1)
     run("h1", "tc qdisc del dev vm clsact", must=False)
     check("it is closed again when its filters are removed", eventually(5, lambda: "removed the filters" in status("h1")) and not reaches_host())
@@ -188,7 +188,7 @@ def closed_interfaces():
     check("a bound interface can't be released", "is bound to acme/web/vm" in selvage("release h1 vm", "h2", must=False).stdout)
     selvage("delete port acme/web/vm --wait")
     selvage("release h1 vm", "h2", must=False)
-    check("a released interface is the host's", reaches_host() and "closed" not in status("h1"))
+    check("a released interface is the host's", reaches_host() and "isolated" not in status("h1"))
     check("as it was", run("h1", "cat /proc/sys/net/ipv6/conf/vm/accept_ra; tc qdisc show dev vm ingress").stdout == "1\n")
 
 

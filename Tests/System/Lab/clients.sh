@@ -72,7 +72,7 @@ case $example in
         say arping of an address that is translated; at acme/internet/client arping -c 2 -I eth0 203.0.113.10
         say iperf3 through translation; receiver acme/internet/server; at acme/db/sql iperf3 -c 203.0.113.80 -t 1 | grep receiver
         say state; selvage state 203.0.113.80 | tee "$dump" | tail -n 3; grep -q 'acme/edge .*203\.0\.113\.1' "$dump"
-        say trace; selvage trace acme/internet/client 'tcp to 203.0.113.10:80' | tee "$dump"; grep -q 'is 10\.0\.1\.11:8080' "$dump"
+        say trace; selvage trace acme/internet/client 'tcp to 203.0.113.10:80' | tee "$dump"; grep -q 'DNAT .* -> 10\.0\.1\.11:8080' "$dump"
         ;;
     load-balancer)
         say web servers of three machines; servers=
@@ -83,7 +83,7 @@ case $example in
             eventually 5 at shop/internet/visitor curl -sf -m 2 -o /dev/null http://10.0.1.1$number:8080/name || true
         done
         say checks find them
-        all_up() { selvage member shop/www >"$dump"; [ "$(grep -c ' up *answered with status 200' "$dump")" = 3 ]; }
+        all_up() { selvage member shop/www >"$dump"; [ "$(grep -c ' up *responded with status 200' "$dump")" = 3 ]; }
         eventually 10 all_up || { cat "$dump"; exit 1; }
         cat "$dump"
         say curl comes to each by its weight, and to none that is drained
@@ -96,14 +96,14 @@ case $example in
         { at shop/internet/client dig +tries=1 +time=5 @203.0.113.11 example.org 2>&1 || true; } | tee "$dump"; grep -q "refused" "$dump"
         say arping and ping of a virtual address; at shop/internet/client arping -c 2 -I eth0 203.0.113.10; at shop/internet/client ping -c 2 -i 0.2 203.0.113.10
         say state; selvage state 203.0.113.10 | tee "$dump" | tail -n 3; grep -q 'shop/edge .*203\.0\.113\.10' "$dump"
-        say trace takes nobody\'s turn; for _ in 1 2 3; do selvage trace shop/internet/client 'tcp to 203.0.113.10:80' | grep 'is 10\.0\.1\.1[12]:8080, pool www, by turns'; done | sort -u | tee "$dump"; [ "$(wc -l <"$dump")" = 1 ]
+        say trace takes nobody\'s turn; for _ in 1 2 3; do selvage trace shop/internet/client 'tcp to 203.0.113.10:80' | grep 'DNAT .* -> 10\.0\.1\.1[12]:8080, pool www, round robin'; done | sort -u | tee "$dump"; [ "$(wc -l <"$dump")" = 1 ]
         say iperf3; receiver shop/web/www2 9000; at shop/internet/client iperf3 -c 203.0.113.10 -p 9000 -t 1 | grep receiver
         say a server that is drained gets nothing new; selvage member shop/www 10.0.1.12:8080 --state drain --wait
         selvage get pool shop/www | tee "$dump"; grep -q '10.0.1.12 *8080 *2 *drain' "$dump"
         at shop/internet/client sh -c 'for n in $(seq 10); do curl -sS -m 5 http://203.0.113.10/name; done' | sort | uniq -c | tee "$dump"; grep -q '10 www1' "$dump"
         say one is added, and takes its turns; selvage member shop/www 10.0.1.13:8080 --state up --weight 1 --wait
         at shop/internet/client sh -c 'for n in $(seq 10); do curl -sS -m 5 http://203.0.113.10/name; done' | sort | uniq -c | tee "$dump"; grep -q '5 www3' "$dump"
-        say a member that is not there is told so; { selvage member shop/www 10.0.1.99:8080 --state up 2>&1 || true; } | grep 'is no member of .*shop/www: it has 10.0.1.11:8080'
+        say a member that is not there is told so; { selvage member shop/www 10.0.1.99:8080 --state up 2>&1 || true; } | grep 'is not a member of .*shop/www: it has 10.0.1.11:8080'
         # shellcheck disable=SC2086
         kill $servers 2>/dev/null || true
         ;;

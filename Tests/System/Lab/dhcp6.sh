@@ -108,5 +108,5 @@ at acme/home/tablet timeout 40 dhclient -6 -S -1 -v -e SAYS="$work/says" -sf "$w
     -pf "$work/pid.tablet" eth0 >"$work/out" 2>&1 || fail "dhclient was not told"
 grep 'dns fd00:2::54 search home.example.' "$work/says" || fail "that is not what was to be told: $(cat "$work/says")"
 pid=$(cat "$work/pid.tablet" 2>/dev/null) && at acme/home/tablet kill "$pid" 2>/dev/null
-"$selvage" trace --lab $lab acme/office/phone dhcp6 | grep -E 'dhcp6 .*solicit of .*: advertise fd00:1::1[0-9a-f]+, from fe80::' || fail "trace does not tell"
+"$selvage" trace --lab $lab acme/office/phone dhcp6 | grep -E 'dhcp6 .*solicit by .*: advertise fd00:1::1[0-9a-f]+, from fe80::' || fail "trace does not tell"
 echo passed

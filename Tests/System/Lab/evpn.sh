@@ -151,7 +151,7 @@ gaps() {
     echo "$what:$line pings of 10 ms lost in a row, to a station and to a network"
 }
 quietly "$selvage" lab kill h1 --lab $lab || fail "h1 is not killed"
-says /run/selvage-labs/$lab/h2.log "acme/app/rack2 carries" || fail "h2 does not take over"
+says /run/selvage-labs/$lab/h2.log "acme/app/rack2 is active" || fail "h2 does not take over"
 goes_on "h1 is killed"
 for vm in vm1 vm2; do seen at h4 bridge fdb show dev vx5000 "$(mac acme/app/$vm) dst 192.0.2.2 "; done
 # Others take a host for gone that says nothing for 3 s.
@@ -164,7 +164,7 @@ gaps "it is there again" "$most" "$slow"
 # The other one is preferred: what was told by this one is taken back.
 prefer() { "$selvage" export --lab $lab | sed "s/$1/$2/" >"$work/other.yaml"; quietly "$selvage" apply "$work/other.yaml" --lab $lab || fail "apply"; }
 prefer 'preference: 200' 'preference: 50'
-says /run/selvage-labs/$lab/h2.log "acme/app/rack2 carries for" || fail "h2 does not take over"
+says /run/selvage-labs/$lab/h2.log "acme/app/rack2 is active for" || fail "h2 does not take over"
 for vm in vm1 vm2; do seen at h4 bridge fdb show dev vx5000 "$(mac acme/app/$vm) dst 192.0.2.2 "; done
 goes_on "h2 is preferred"
 gaps "the other one is preferred" "$most" "$slow"
@@ -174,7 +174,7 @@ goes_on "h1 is preferred"
 gaps "this one is preferred again" "$most" "$slow"
 # Where nobody outside tells any more where things are, the port has no carrier.
 at h1 sh -c "ip route add blackhole 192.0.2.4/32" || fail "h1 is not cut off from the switch"
-says /run/selvage-labs/$lab/h1.log "acme/app/rack1 carries no more" || fail "h1 goes on without the switch"
+says /run/selvage-labs/$lab/h1.log "acme/app/rack1 is no longer active" || fail "h1 goes on without the switch"
 goes_on "h1 has no peer"
 gaps "it has no peer" "$slow" "$slow"
 at h1 ip route del blackhole 192.0.2.4/32
@@ -190,7 +190,7 @@ for vm in vm1 vm2; do for far in 172.20.0.1 2001:db8:20::1; do ping_ok acme/app/
 # Bad input is refused, and the place is told.
 "$selvage" export --lab $lab | sed '0,/as: \["65000"\], peers/s//as: ["65009"], peers/' >"$work/bad.yaml"
 "$selvage" apply "$work/bad.yaml" --lab $lab >"$work/out" 2>&1 && fail "a host of two systems was taken"
-grep -q 'has another as or local on host h1' "$work/out" || fail "it is not told what is wrong with two systems"
+grep -q 'has a different AS or local address on host h1' "$work/out" || fail "it is not told what is wrong with two systems"
 # Without the ports nothing is left.
 for port in rack1 rack2; do quietly "$selvage" delete port acme/app/$port --lab $lab || fail "$port can't be removed"; done
 for port in wan1 wan2; do quietly "$selvage" delete port acme/gw/$port --lab $lab || fail "$port can't be removed"; done

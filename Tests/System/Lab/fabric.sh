@@ -49,9 +49,9 @@ fi
 
 pid=$(pgrep -f "bird -c $files/h1.data/underlay") || fail "h1 has no routing daemon"
 kill -9 "$pid"
-eventually 10 prints 'daemon ended 1 times' "$selvage" bgp status -o wide --host h1 --lab $lab
+eventually 10 prints 'daemon exits: 1' "$selvage" bgp status -o wide --host h1 --lab $lab
 sessions 2 h1; ways 2 h1
-grep -q 'daemon ended 1 times' "$work/out" || "$selvage" bgp status -o wide --host h1 --lab $lab | grep -q 'daemon ended 1 times' || fail "it is not told that the daemon ended"
+grep -q 'daemon exits: 1' "$work/out" || "$selvage" bgp status -o wide --host h1 --lab $lab | grep -q 'daemon exits: 1' || fail "it is not told that the daemon ended"
 most=${AGAIN:-$most} stretch "the host's routing daemon is killed, and started again"
 
 [ -z "${SHORT:-}" ] || { echo passed; exit; }
@@ -76,7 +76,7 @@ grep -q 192.0.2.1/32 "$work/out" || fail "the second node took the first one's a
 quietly "$selvage" lab kill h3 --lab $lab || fail "lab kill h3"
 rm "$files/h3.data/underlay.yaml" || fail "join has not kept what it was told"
 at h3 "$selvage" node --data "$files/h3.data" --socket "$files/h3.sock" >"$work/alone" 2>&1 & alone=$!
-says "$work/alone" "the daemon of an earlier run ends" || { cp "$work/alone" "$work/out"; fail "it is not told that the daemon ends"; }
+says "$work/alone" "stopping the previous run's daemon" || { cp "$work/alone" "$work/out"; fail "it is not told that the daemon ends"; }
 eventually 10 lacks 192.0.2.3 at h3 ip address show dev lo || fail "the address is there still"
 at h3 ip route show proto bird >"$work/out" || fail ip
 [ -s "$work/out" ] && fail "routes are there still"

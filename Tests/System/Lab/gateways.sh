@@ -142,7 +142,7 @@ for pid in $pids; do kill -9 "$pid"; done
 sleep 4
 stretch "a host's routing daemons are killed" $slow
 sessions 4 || fail "the daemons are not started again"
-status --host h1 | grep -q 'daemon ended 1 times' || { status >"$work/out"; fail "it is not told that the daemon ended"; }
+status --host h1 | grep -q 'daemon exits: 1' || { status >"$work/out"; fail "it is not told that the daemon ended"; }
 
 quietly "$selvage" lab partition h1 h2,h3 --lab $lab || fail partition
 sleep 5
@@ -179,7 +179,7 @@ before=$(since)
 quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail "apply"
 sleep 1
 status >"$work/out"; [ "$(since)" = "$before" ] || fail "sessions do not live on"
-grep -q 'does not answer\|problem:' "$work/out" && fail "a daemon can't be told any more"
+grep -q 'does not answer\|is not responding\|problem:' "$work/out" && fail "a daemon can't be told any more"
 exec 4>&- 5>&-
 
 # Who asks for a daemon that does not answer waits for it, and nobody else does: more ask than the node has threads for tasks.

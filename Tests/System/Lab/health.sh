@@ -111,21 +111,21 @@ health() { "$selvage" member "shop/$1" --lab $lab 2>&1 | grep -F "$2 "; }
 is() { health "$1" "$2" | grep -E "$3"; }
 # becomes POOL MEMBER PATTERN: waits (15 s) for it, and prints the line.
 becomes() { eventually 15 is "$@" || { "$selvage" member "shop/$1" --lab $lab; fail "$2 of $1 does not become $3"; }; }
-becomes tcp 10.0.1.11:8081 ' up +answered'
+becomes tcp 10.0.1.11:8081 ' up +responded'
 becomes tcp 10.0.1.11:9 ' down +connection refused'
-becomes tcp 10.0.1.77:80 ' down +(unreachable|no answer)'
-becomes sick 10.0.1.11:8081 ' down +answered with status 503'
-becomes secure 10.0.1.12 ' up +answered with status 200'
+becomes tcp 10.0.1.77:80 ' down +(unreachable|timed out)'
+becomes sick 10.0.1.11:8081 ' down +responded with status 503'
+becomes secure 10.0.1.12 ' up +responded with status 200'
 becomes secure 10.0.1.11 ' down +connection refused'
-becomes named 10.0.1.12 ' up +answered with status 200'
+becomes named 10.0.1.12 ' up +responded with status 200'
 becomes nameless 10.0.1.12 ' down +TLS failed'
-becomes names 10.0.1.12 ' up +answered'
+becomes names 10.0.1.12 ' up +responded'
 becomes names 10.0.1.13 ' down +connection refused'
-becomes alive 10.0.1.11 ' up +answered'
+becomes alive 10.0.1.11 ' up +responded'
 becomes alive 10.0.1.78 ' down '
-becomes six fd00:1::11 ' up +answered'
+becomes six fd00:1::11 ' up +responded'
 becomes six fd00:1::77 ' down '
-for number in 1 2 3; do becomes www 10.0.1.1$number:8081 ' up +answered with status 204'; done
+for number in 1 2 3; do becomes www 10.0.1.1$number:8081 ' up +responded with status 204'; done
 
 # Nobody serves what is sick: refused at once. The port that checks is not in what is exported, and applying that changes nothing.
 at shop/internet/client curl -sS -m 3 -o /dev/null http://203.0.113.10:82/ 2>"$work/out" && fail "a pool whose members are down took a connection"
@@ -172,7 +172,7 @@ at shop/internet/client wrk -t 1 -c 16 -d 2 -H 'Connection: close' http://203.0.
 grep -E 'Socket errors|requests in' "$work/out"
 grep -q 'Socket errors: connect [1-9]' "$work/out" && fail "wrk came to the dead one"
 serve 3
-becomes www 10.0.1.13:8081 ' up +answered with status 204'
+becomes www 10.0.1.13:8081 ' up +responded with status 204'
 at shop/internet/client sh -c 'for n in $(seq 60); do curl -sS -m 5 http://203.0.113.10/; echo; done' | sort | uniq -c | tee "$work/out"
 grep -q www3 "$work/out" || fail "it got nothing when it was back"
 
@@ -192,7 +192,7 @@ wait $load || { cp "$work/load" "$work/out"; fail wrk; }
 grep -E 'Socket errors|requests in' "$work/load"; cp "$work/load" "$work/out"
 grep -q 'Socket errors' "$work/load" && { grep -qE 'timeout 0' "$work/load" || fail "connections hang"; }
 serve 3
-becomes www 10.0.1.13:8081 ' up +answered with status 204'
+becomes www 10.0.1.13:8081 ' up +responded with status 204'
 
 # The host that checks dies.
 place() { "$selvage" get port shop/edge/selvage-monitor --lab $lab -o json | sed -n 's/.*"host" : "\(.*\)".*/\1/p'; }
@@ -208,7 +208,7 @@ echo "checked from $new $(($(now) - began)) ms after"
 quietly "$selvage" lab start "$old" --lab $lab || fail "lab start"
 at shop/web/www2 sh -c "kill -9 ${servers[2]}"
 becomes www 10.0.1.12:8081 ' down +connection refused'
-for number in 1 3; do becomes www 10.0.1.1$number:8081 ' up +answered with status 204'; done
+for number in 1 3; do becomes www 10.0.1.1$number:8081 ' up +responded with status 204'; done
 
 # A router that has nothing to check has no port for it, and goes with it.
 quietly "$selvage" delete router shop/edge --cascade --lab $lab || fail delete

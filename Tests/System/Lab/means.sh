@@ -52,7 +52,7 @@ labs heal || fail "lab heal"
 arrives h1 h2 5001 healed 1400
 absent lost "$work/h1" "$work/h2"
 prints 'there is no cut of packets from h1 to h2' "$selvage" lab cut --lab "$lab" h1 h2 --end || fail "an unknown cut ends"
-prints 'write tcp/NUMBER' "$selvage" lab cut --lab "$lab" h1 h2 --port 7420 || fail "a port without protocol"
+prints 'expected tcp/NUMBER' "$selvage" lab cut --lab "$lab" h1 h2 --port 7420 || fail "a port without protocol"
 prints 'h9: no such host' "$selvage" lab cut --lab "$lab" h1 h9 || fail "an unknown host"
 
 files=/run/selvage-labs/$lab

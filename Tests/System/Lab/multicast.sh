@@ -111,7 +111,7 @@ reaches seventh near
 at acme/floor/sender ping -c 2 -i 0.2 -w 5 fd00:1::4 >"$work/out" || fail "neighbors do not find each other"
 # Machines are asked, again and again.
 says "$work/query" 'multicast listener query' 40 || fail "nobody asks: $(cat "$work/query")"
-"$selvage" trace --lab $lab acme/floor/sender 'udp to [ff15::1]:5000' | tee "$work/out" | grep 'joined at acme/floor/near' || fail "trace does not tell"
+"$selvage" trace --lab $lab acme/floor/sender 'udp to [ff15::1]:5000' | tee "$work/out" | grep 'has listeners at acme/floor/near' || fail "trace does not tell"
 "$selvage" trace --lab $lab acme/floor/sender 'join 239.9.9.9' | tee "$work/out" | grep '239.9.9.9: joined' || fail "trace does not tell"
 # A multicast router, as one is known by what it asks, gets all.
 at acme/floor/other /usr/bin/python3 -c '

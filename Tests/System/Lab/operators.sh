@@ -89,6 +89,6 @@ refused() { apply "$1" && fail "$2 was taken"; grep -q -- "$3" "$work/out" || fa
 printf 'tenants:\n  acme:\n    # bridges: {}\n' >"$work/empty.yaml"
 refused "$work/empty.yaml" "an empty tenant" "would delete"
 printf 'tenants:\n  slip:\n    bridges: { b: {} }\n    securityGroups:\n      ssh:\n        in:\n          - # protocol: tcp\n            # port: 22\n' >"$work/open.yaml"
-refused "$work/open.yaml" "a rule whose lines are comments" "let everything pass"
+refused "$work/open.yaml" "a rule whose lines are comments" "allow all traffic"
 [ "$(revision)" = "$before" ] || fail "a slip changed the network"
 echo "an operator's second day: nothing was cut off, nothing opened"

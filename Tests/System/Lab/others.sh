@@ -57,10 +57,10 @@ if [ -n "$vlans" ]; then
 fi
 # Any other interface of the host on the card gets nothing. The kernel's engine, and some kernels, allow none.
 if quietly at h1 ip link add link card0 name card0.mac type macvlan; then
-    eventually 5 prints "card0.mac gets nothing by card0" status || fail "status says nothing of another interface on the card"
+    eventually 5 prints "card0.mac receives no traffic through card0" status || fail "status says nothing of another interface on the card"
     quietly at h1 ip link del card0.mac
 fi
-lacks 'removed the chains' status || fail "an alarm without a cause"
+lacks 'removed the nftables chains' status || fail "an alarm without a cause"
 
 if [ $engine$chains = userspace1 ]; then
     # As systemctl reload nftables does.
@@ -68,8 +68,8 @@ if [ $engine$chains = userspace1 ]; then
     eventually 1 closed "$tap" card0 || fail "interfaces stay open when rules are reloaded: $(at h1 nft list ruleset)"
     host_hears && fail "a machine reaches the host"
     [ -z "$vlans" ] || eventually 5 host_reached 10.10.0.1 || fail "VLANs are cut off after that"
-    eventually 5 prints 'nft removed the chains.*they were made again' status || fail "no alarm"
-    quietly grep 'alarm: nft removed the chains' /run/selvage-labs/$lab/h1.log || fail "no alarm in the log"
+    eventually 5 prints 'nft removed the nftables chains.*they were restored' status || fail "no alarm"
+    quietly grep 'alarm: nft removed the nftables chains' /run/selvage-labs/$lab/h1.log || fail "no alarm in the log"
     echo "interfaces are closed again after a flush"
 fi
 

@@ -86,7 +86,7 @@ awk "BEGIN { exit !($median > 20 && $median > $(bound 5 2) * $kept) }" || fail "
 at h1 tc -s class show dev eth0 >"$work/out" 2>&1
 grep -A1 'htb 5e1f:fffe ' "$work/out" | grep -q 'Sent [1-9]' || fail "probes do not go first"
 grep -A1 'htb 5e1f:fffd ' "$work/out" | grep -q 'Sent [1-9].*dropped 0,' || fail "nodes' connections wait among the neighbor's packets"
-! strict_timing || [ -n "${DATAPATH:-}" ] || ! grep -q 'does not answer through its tunnel' /run/selvage-labs/$lab/h1.log || fail "a tunnel was taken for dead"
+! strict_timing || [ -n "${DATAPATH:-}" ] || ! grep -q 'is unreachable through its tunnel' /run/selvage-labs/$lab/h1.log || fail "a tunnel was taken for dead"
 
 # queues PATTERN: waits (10 s) until the interface's root is so.
 queues() { eventually 10 prints "$1" at h1 tc qdisc show dev eth0; }
@@ -99,7 +99,7 @@ queues 'htb 5e1f:' || fail "queues that another program removed are not made aga
 at h1 tc qdisc replace dev eth0 root handle 7: htb || fail "tc"
 sed 's/guarantee: \["'$promised'M"\]/guarantee: 1M/' "$work/back.yaml" >"$work/one.yaml"
 quietly "$selvage" apply "$work/one.yaml" --wait --lab $lab
-"$selvage" status --lab $lab >"$work/out" 2>&1; grep -q 'queues of somebody else' "$work/out" || fail "nobody tells of queues that are not ours"
+"$selvage" status --lab $lab >"$work/out" 2>&1; grep -q "another program's qdisc" "$work/out" || fail "nobody tells of queues that are not ours"
 queues 'htb 7: ' || fail "somebody else's queues went"
 at h1 tc qdisc del dev eth0 root || fail "tc"
 queues 'htb 5e1f:' || fail "promises are not kept again"

@@ -42,7 +42,7 @@ whole() {
 closed_tunnels() {
     lossy h1 1 udp 4789
     becomes 2 "a host without tunnels announces"
-    explains 'steps back for h2, because no tunnel'
+    explains 'withdraws its routes in favor of h2, because all tunnels'
     at h2 ip link set wan down
     becomes 1 "it steps back for an uplink that doesn't work"
     reached 1

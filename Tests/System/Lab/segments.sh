@@ -8,8 +8,8 @@ cp "$here/../../../cluster-examples/office.yaml" "$work/net.yaml"
 up
 carry() {
     local port
-    cat /run/selvage-labs/$lab/h?.log | grep -o 'acme/[a-z]*/[a-z]*[0-9] carries.*segment' >"$work/out"
-    for port in "$@"; do [ "$(grep "$port" "$work/out" | tail -1)" = "$port carries for its segment" ] || return 1; done
+    cat /run/selvage-labs/$lab/h?.log | grep -o 'acme/[a-z]*/[a-z]*[0-9] is .*active for its segment' >"$work/out"
+    for port in "$@"; do [ "$(grep "$port" "$work/out" | tail -1)" = "$port is active for its segment" ] || return 1; done
 }
 # carriers PORT...: waits until these carry, by the last lines of the hosts' logs.
 carriers() { eventually 10 carry "$@" || fail "$* do not carry"; }
@@ -71,7 +71,7 @@ carriers acme/floor/wall1
 goes_on; stretch "it is back"
 
 quietly "$selvage" lab partition h2 h1,h3 --lab $lab || fail "h2 can't be cut off"
-says /run/selvage-labs/$lab/h3.log "acme/desk/cable2 carries" || fail "h3 does not take over"
+says /run/selvage-labs/$lab/h3.log "acme/desk/cable2 is active" || fail "h3 does not take over"
 goes_on 1 4
 quietly "$selvage" lab heal --lab $lab
 carriers acme/desk/cable1

@@ -53,8 +53,8 @@ for file in inside outside; do
 done
 says "$work/ids" '10.0.2.21 > 10.0.1.11: ICMP echo request' || fail "no requests at the one with a single port"
 # What machines say of themselves is learned where they are, not where services are.
-"$selvage" trace --lab $lab acme/web/www 'icmp to 10.0.2.21' | tee "$work/out" | grep 'goes through acme/fw/inside with VLAN 10' || fail "trace does not tell"
-"$selvage" trace --lab $lab acme/clients/laptop 'icmp to 10.0.1.11' | tee "$work/out" | grep 'goes through acme/fw/ids' || fail "trace does not tell of the way back"
+"$selvage" trace --lab $lab acme/web/www 'icmp to 10.0.2.21' | tee "$work/out" | grep 'redirected through acme/fw/inside with VLAN 10' || fail "trace does not tell"
+"$selvage" trace --lab $lab acme/clients/laptop 'icmp to 10.0.1.11' | tee "$work/out" | grep 'redirected through acme/fw/ids' || fail "trace does not tell of the way back"
 # It is a firewall that filters.
 at acme/web/www sh -c 'while :; do socat -u TCP-LISTEN:23,fork,reuseaddr /dev/null; done' >/dev/null 2>&1 &
 at acme/web/www sh -c 'while :; do socat -u TCP-LISTEN:80,fork,reuseaddr /dev/null; done' >/dev/null 2>&1 &
@@ -84,7 +84,7 @@ echo "past a firewall that went down: $gap pings of 20 ms lost"
 ! strict_timing || [ "$gap" -lt "${MOST:-25}" ] || fail "$gap pings were lost: $(cat "$work/open")"
 at acme/clients/laptop ping -c 2 -i 0.2 -W 1 10.0.1.11 >"$work/out" && fail "a firewall that is down is passed"
 "$selvage" trace --lab $lab acme/web/www 'udp to 10.0.2.21:9' >"$work/out"; grep -q 'service down' "$work/out" || fail "trace does not say why"
-"$selvage" status --lab $lab --host h3 >"$work/out" 2>&1; grep 'nothing goes through acme/fw/inside' "$work/out" || fail "status of its host does not tell"
+"$selvage" status --lab $lab --host h3 >"$work/out" 2>&1; grep 'no traffic passes through acme/fw/inside' "$work/out" || fail "status of its host does not tell"
 at acme/fw/inside ip link set eth0 up
 eventually 10 quietly at acme/clients/laptop ping -c 1 -W 1 10.0.1.11
 at acme/clients/laptop ping -c 2 -i 0.2 -W 2 10.0.1.11 >"$work/out" || fail "a firewall that is back passes nothing"

@@ -70,13 +70,13 @@ status --json >"$work/before"
 "$selvage" export --lab $lab | sed "s/\(\"h2-isp2\": {\|h2-isp2: {\)/\1 snippet: \"$nonsense\",/" >"$work/new.yaml"
 grep -q nonsense "$work/new.yaml" || fail "the manifest was not changed as meant"
 quietly "$selvage" apply "$work/new.yaml" --wait --lab $lab || fail apply
-told "snippet is left out: .*$refused" "a snippet that is none is not told"
+told "snippet is ignored: .*$refused" "a snippet that is none is not told"
 others 4
 if [ "${DAEMON:-bird}" = frr ]; then
     # One that is well written, and can't be so.
     sed "s/$nonsense/router bgp 65009/" "$work/new.yaml" >"$work/other.yaml"
     quietly "$selvage" apply "$work/other.yaml" --wait --lab $lab || fail apply
-    told 'snippet is left out: .*BGP \(is already running\|instance name and AS\)' "a snippet that can't be is not told"
+    told 'snippet is ignored: .*BGP \(is already running\|instance name and AS\)' "a snippet that can't be is not told"
     told '^100.64.2.5 *65200 *established' "a snippet that can't be takes the session along"
 fi
 sed -i "s/$nonsense/$more/" "$work/new.yaml"

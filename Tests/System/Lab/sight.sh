@@ -126,7 +126,7 @@ prints 'needs --ca' chosen get ports --server 192.0.2.3 || fail "credentials go 
 quietly chosen delete port acme/gw/db --cascade --force || fail "--force"
 shows 'expectation .* is broken.*no route' s status
 shows 'icmp .* is dropped at acme/gw/web: no route' s reach --from vm1 --to 10.0.2.21
-prints 'names no port' s observe vm9 || fail "a typing error looks like silence"
+prints 'matches no port' s observe vm9 || fail "a typing error looks like silence"
 shows '^revision .* key acme (192.0.2.2)' s history port gw/db
 quietly s undo "$(awk '{ print $2; exit }' "$work/out")" || fail undo
 eventually 10 lacks expectation s status || fail "the expectation stays broken"
@@ -135,7 +135,7 @@ shows '^acme .*Z$' s cluster keys list
 s export >"$work/first"
 sed 's/action: reject/action: accept/' "$work/first" >"$work/trial.yaml"
 quietly s cluster transfer h1
-prints 'taken back in 3 s' s apply "$work/trial.yaml" --confirm 3 || fail "apply --confirm"
+prints 'rolled back in 3 s' s apply "$work/trial.yaml" --confirm 3 || fail "apply --confirm"
 quietly s lab kill h1 || fail kill
 is_as_first() { s export 2>/dev/null | cmp -s - "$work/first"; }
 eventually 30 is_as_first || fail "the new leader doesn't take the change back"

@@ -64,18 +64,18 @@ healed() {
 }
 
 quietly "$selvage" lab partition h3 h1,h2 --lab "$lab" || fail "h3 can't be cut off"
-logged h3 "t/hall/two carries for its segment"
+logged h3 "t/hall/two is active for its segment"
 # A machine on the host that is cut off sends through the router all the time.
 at t/a/vm3 sh -c "until [ -e $work/enough ]; do ping -q -c 50 -i 0.02 -W 0.02 10.6.0.50; done" >/dev/null 2>&1 &
 steady "the standby is cut off" 10.5.0.11 10.5.0.12 10.6.0.11 10.6.0.13
 touch "$work/enough"
-eventually 10 prints "routers don't reach the network at t/hall/two" "$selvage" status --lab "$lab" --host h3 ||
+eventually 10 prints "routers can't reach the network at t/hall/two" "$selvage" status --lab "$lab" --host h3 ||
     fail "h3 doesn't say that it yields"
-eventually 10 prints "tunnel to h3 .* its node doesn't answer" "$selvage" status --lab "$lab" --host h1 ||
+eventually 10 prints "tunnel to h3 .* its node doesn't respond" "$selvage" status --lab "$lab" --host h1 ||
     fail "h1 doesn't say that h3 is gone"
 
 quietly "$selvage" lab partition h1 h2,h3 --lab "$lab" || fail "h1 can't be cut off"
-logged h1 "routers don't reach the network at t/hall/one"
+logged h1 "routers can't reach the network at t/hall/one"
 steady "the carrier is cut off" 10.5.0.12 10.5.0.13 10.6.0.11 10.6.0.13
 quietly "$selvage" lab heal --lab "$lab"
 healed
@@ -89,7 +89,7 @@ eventually 10 prints 'out .*t/hall/one' "$selvage" trace t/a/vm2 'icmp to 10.6.0
     fail "h1 doesn't carry again"
 quietly at h3 nft 'add table ip t; add chain ip t i { type filter hook input priority 0; }; add rule ip t i ip saddr 192.0.2.1 drop' ||
     fail "h3 can't drop packets"
-eventually 10 prints "routers don't reach" "$selvage" status --lab "$lab" --host h3 || fail "h3 doesn't yield"
+eventually 10 prints "routers can't reach" "$selvage" status --lab "$lab" --host h3 || fail "h3 doesn't yield"
 steady "h1 and h3 lose each other" 10.5.0.11 10.5.0.12 10.6.0.11 10.6.0.13
 quietly "$selvage" lab kill h2 --lab "$lab" || fail "h2 can't be killed"
 steady "two hosts are left, without a tunnel" 10.5.0.11 10.6.0.11 10.6.0.13

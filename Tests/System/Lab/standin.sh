@@ -62,7 +62,7 @@ wait $taken
 eventually 1 reached || fail "the node does not try its tunnels' port again"
 
 stop
-grep -q 'forwards until a node starts again, for 30 s at most' $files/h1.log || fail "the log does not tell"
+grep -q 'forwards until the node restarts, for up to 30 s' $files/h1.log || fail "the log does not tell"
 eventually 40 ended selvage-standin || fail "the stand-in does not end by itself"
 [ -z "$chains" ] || is_closed || fail "the machine reaches its host when the stand-in has ended"
 echo passed

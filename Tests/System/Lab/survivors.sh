@@ -70,7 +70,7 @@ unserved() {
 }
 
 reported() {
-    eventually 10 prints 'virtual address 198.18.53.53 .* has no member' ask status || fail "status doesn't report the dead pool"
+    eventually 10 prints 'VIP 198.18.53.53 .* has no member' ask status || fail "status doesn't report the dead pool"
     prints '^t/dns  *198.18.0.99 .* down ' ask member || fail "member doesn't list all pools"
     grep -q '^t/plain ' "$work/out" || fail "member doesn't list all pools"
     quietly ask member t/dns 198.18.0.12 --add || fail member
@@ -103,7 +103,7 @@ lost_members() {
     eventually 15 prints ' 1$' health "$other" "198.18.0.1$own" || fail "the member isn't found well again"
     quietly ask lab heal || fail heal
     has_majority
-    eventually 20 counted 2 ' up  *answered' ask member t/checked || fail "the members aren't up after the partition"
+    eventually 20 counted 2 ' up  *responded' ask member t/checked || fail "the members aren't up after the partition"
 }
 
 # Each check takes a port for two minutes, and without a leader a host gets no more ports.

@@ -69,7 +69,7 @@ YAML
     done
     becomes h1 h3 up 1
     eventually "$(bound 0 10)" lacks dead "$selvage" cluster list --lab $lab || fail "$tunnel: a node is dead to the others"
-    "$selvage" trace acme/web/one 'icmp to 10.0.1.12' --lab $lab | grep -q 'does not answer through its tunnel' || fail "$tunnel: trace does not tell"
+    "$selvage" trace acme/web/one 'icmp to 10.0.1.12' --lab $lab | grep -q 'is unreachable through its tunnel' || fail "$tunnel: trace does not tell"
     healed=$(now); sound h2
     for pair in "h1 h2" "h2 h1" "h3 h2"; do
         set -- $pair

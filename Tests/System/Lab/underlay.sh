@@ -20,7 +20,7 @@ eventually "$(bound 0 1)" both_carry $least || fail "flows are not shared among 
 quietly at h1 ip link set eth1 down
 tunnels down 2 h1
 stretch "a card of h1 is dead"
-says /run/selvage-labs/$lab/h2.log "the tunnel to h1 by 198.51.100.2 does not work: another one carries all" 2 || fail "h2 does not say so"
+says /run/selvage-labs/$lab/h2.log "the tunnel to h1 from 198.51.100.2 is down: using another path" 2 || fail "h2 does not say so"
 quietly at h1 ip link set eth1 up
 tunnels up 4 h1
 stretch "it is back"
@@ -48,10 +48,10 @@ quietly "$selvage" lab heal --lab $lab || fail "the switch can't be healed"
 for host in h1 h2 h3; do tunnels up 4 $host; done
 stretch "all is well again"
 # A guest that stands still does so for longer than probes wait.
-! strict_timing || [ "$most" -gt 1000 ] || ! quietly grep "does not answer" /run/selvage-labs/$lab/h?.log || fail "a host was taken for dead"
+! strict_timing || [ "$most" -gt 1000 ] || ! quietly grep -E "does not answer|is unreachable through its tunnel" /run/selvage-labs/$lab/h?.log || fail "a host was taken for dead"
 "$selvage" get bridges --lab $lab >"$work/out" 2>&1
 grep -q other/new "$work/out" || fail "the change is not there"
 "$selvage" lab partition h1 h2,h3 --lab $lab >"$work/out" 2>&1
 tunnels down 4 h1
-grep -q "h2 does not answer" /run/selvage-labs/$lab/h1.log || fail "h1 does not say that h2 is gone"
+grep -q "h2 is unreachable through its tunnel" /run/selvage-labs/$lab/h1.log || fail "h1 does not say that h2 is gone"
 echo passed

@@ -65,7 +65,7 @@ goes_on() {
     done
 }
 quietly "$selvage" lab kill h1 --lab $lab
-says /run/selvage-labs/$lab/h2.log "acme/app/rack2 carries" || fail "h2 does not take over"
+says /run/selvage-labs/$lab/h2.log "acme/app/rack2 is active" || fail "h2 does not take over"
 goes_on
 quietly "$selvage" lab start h1 --lab $lab || fail "h1 does not start"
 goes_on

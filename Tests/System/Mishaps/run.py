@@ -17,7 +17,7 @@ from rules import Judge
 
 # Seconds in which all has to work and be green again, once the last mishap has ended.
 RECOVERY = 25
-CRASH = re.compile(r"Fatal error|Signal \d+: |ended with status (13[2-69]|159)\b")
+CRASH = re.compile(r"Fatal error|Signal \d+: |(?:ended|exited) with status (13[2-69]|159)\b")
 
 
 class Run:

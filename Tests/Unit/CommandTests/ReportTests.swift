@@ -67,7 +67,7 @@ struct ReportTests {
     }
 
     @Test func `the manual lists the counters as they are declared`() throws {
-        let file = URL(filePath: #filePath).appending(path: "../../../../docs/counters.md").standardized
+        let file = URL(filePath: #filePath).appending(path: "../../../../docs/reference/metrics.md").standardized
         let page = try String(contentsOf: file, encoding: .utf8)
         let handwritten = try #require(page.range(of: "\n## Drop reasons"))
         let generated =

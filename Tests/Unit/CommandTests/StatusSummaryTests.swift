@@ -44,7 +44,7 @@ struct StatusSummaryTests {
         #expect(
             StatusSummary(answers: survivors, silent: ["h64"], strandedPorts: ["t/b/db"]).lines == [
                 "DEGRADED: 1 problem, 63 of 64 hosts up, 1008 of 1009 ports up", "",
-                "problem: h64: its node doesn't answer: start h64, or run selvage doctor there",
+                "problem: h64: its node isn't responding: start h64, or run selvage doctor there",
                 "  affects: t/b/db", "  effect: no tunnel to h64", "  effect: 2 of 3", "",
                 "63 hosts  kernel datapath, revision 7, up 9 s, 1008 ports",
             ])

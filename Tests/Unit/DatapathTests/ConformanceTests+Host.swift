@@ -68,7 +68,7 @@ extension ConformanceTests {
             #expect(damage.needsNoSetup)
             #expect(damage.reports.map(\.kind) == [.chains])
             // The test's thread is the other program.
-            #expect(damage.reports.first?.text.hasPrefix("bench removed the chains") == true)
+            #expect(damage.reports.first?.text.hasPrefix("bench removed the nftables chains") == true)
             #expect(try guardian.chains() == ["p0": .init(), "p1": .init(), "p2": .init()])
             #expect(bench.datapath.repair(linksChanged: false).reports == [])
         }

@@ -134,15 +134,15 @@ struct JudgeTests {
         off.absences = [Absence("n3", .silent(reason: "timeout"))]
         #expect(
             off.lines == [
-                "problem TCP 7420 and 7421 of n3: connections from n1, n2 get no answer",
-                "unchecked node n3: it can't be asked from here: timeout",
+                "problem TCP 7420 and 7421 of n3: connections from n1, n2 time out",
+                "unchecked node n3: it can't be queried from this host: timeout",
             ])
     }
 
     @Test func `a silent node is a problem even if no path explains it, an older one isn't`() {
         var examination = cluster(of: 1)
         examination.absences = [Absence("n2", .older(version: "0.3.0"))]
-        #expect(examination.lines == ["unchecked node n2: it runs 0.3.0, which has no doctor"])
+        #expect(examination.lines == ["unchecked node n2: it runs 0.3.0, which lacks selvage doctor"])
         examination.absences = [Absence("n2", .silent(reason: "timeout"))]
         #expect(!examination.report.isHealthy)
     }
@@ -158,7 +158,7 @@ struct JudgeTests {
         #expect(lines { $0.programSeconds = 86_400 }.isEmpty)
         #expect(
             lines { $0.programSeconds = 864_000 } == [
-                "problem clock of n1: it is 10 days before the date of the program's file"
+                "problem clock of n1: it is 10 days behind the modification time of the selvage binary"
             ])
     }
 
@@ -183,7 +183,7 @@ struct JudgeTests {
     @Test func `an expired certificate is a problem once the node runs`() {
         var certificate = CertificateFacts()
         certificate.endSeconds = -60
-        #expect(lines { $0.certificate = certificate }[0].hasSuffix("no authority that the node trusts has signed it"))
+        #expect(lines { $0.certificate = certificate }[0].hasSuffix("it isn't signed by a CA that the node trusts"))
         certificate.authorityEndSeconds = 1 << 30
         #expect(
             lines { $0.certificate = certificate } == [
@@ -204,7 +204,9 @@ struct JudgeTests {
         #expect(lines(of: .stopped) { $0.takenPorts = [standIn, kernel] }.isEmpty)
         #expect(lines(of: .new) { $0.takenPorts = [standIn, kernel] }.count == 2)
         kernel.interfaces = ["vx0"]
-        #expect(lines { $0.takenPorts = [kernel] } == ["problem UDP 4789 of n1: a VXLAN interface (vx0) has this port"])
+        #expect(
+            lines { $0.takenPorts = [kernel] } == ["problem UDP 4789 of n1: a VXLAN interface (vx0) is using this port"]
+        )
     }
 
     @Test func `figures that another host made up don't trap`() {

@@ -48,11 +48,11 @@ import Wire
         }
         #expect(
             causes(nil) == [
-                "the node of h2 doesn't answer", "full", "no member", "broken",
+                "the node on h2 isn't responding", "full", "no member", "broken",
                 "acme/few/b is not bound: b is in bond0",
             ])
         #expect(causes("acme") == ["no member", "acme/few/b is not bound: its host can't use its interface"])
-        #expect(causes("other") == ["a host of your machines doesn't answer", "broken"])
+        #expect(causes("other") == ["a host that runs your workloads isn't responding", "broken"])
         #expect(OverviewAnswer(states, in: topology, for: "acme").hosts.isEmpty)
     }
 

@@ -157,7 +157,7 @@ private func tcp(_ number: Int) -> ConnectionTuple {
         let other = try Database(path: path)
         try other.run("BEGIN IMMEDIATE")
         connect(second, 100)
-        if isLong { #expect(until { said.withLock { $0.contains { $0.contains("rows wait") } } }) }
+        if isLong { #expect(until { said.withLock { $0.contains { $0.contains("writes are delayed") } } }) }
         try other.run("COMMIT")
         #expect(until { again.status.written >= 1 } && again.status.problem == nil)
         again.stop()

@@ -83,24 +83,30 @@ import Wire
         for (from, to, words) in [
             (
                 "vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]",
-                "vni: 5001, as: 65009, peers: [192.0.2.4 as 65004]", "has another as or local on host h1"
+                "vni: 5001, as: 65009, peers: [192.0.2.4 as 65004]", "has a different AS or local address on host h1"
             ),
             (
                 "vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]", "vni: 5001, as: 65000, peers: [192.0.2.4]",
-                "in another system than"
+                "has a different AS for peer"
             ),
             ("vni: 5001, as: 65000,", "vni: 5001,", "has peers, but no as"),
-            ("vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]", "vni: 5001, as: 65000", "has a system and no peers"),
+            (
+                "vni: 5001, as: 65000, peers: [192.0.2.4 as 65004]", "vni: 5001, as: 65000",
+                "has an AS number but no peers"
+            ),
             (
                 "vni: 5001, as: 65000, peers", "vni: 5001, as: 65000, vteps: [192.0.2.9], peers",
-                "names end points and peers"
+                "has both vteps and peers"
             ),
             ("[192.0.2.5, ", "[192.0.2.1, ", "which is this host's own address"),
-            ("[192.0.2.5, ", "[192.0.2.4, ", "names 192.0.2.4 twice"),
-            ("[192.0.2.5, ", "[192.0.2.5 of 7, ", "names 192.0.2.5 of 7"),
-            ("vni: 5001, as", "vni: 9000, as", "has vni 9000"),
-            ("address: 100.64.9.2, as: 65000", "address: 100.64.9.2, as: 65002", "the peer is this network"),
-            ("vni: 5001, as: 65000,", "vni: 5000, udp: 4790, as: 65000,", "use another, whatever udp is"),
+            ("[192.0.2.5, ", "[192.0.2.4, ", "lists 192.0.2.4 twice"),
+            ("[192.0.2.5, ", "[192.0.2.5 of 7, ", "invalid entry 192.0.2.5 of 7"),
+            ("vni: 5001, as", "vni: 9000, as", "has the same vni 9000"),
+            (
+                "address: 100.64.9.2, as: 65000", "address: 100.64.9.2, as: 65002",
+                "the peer represents this EVPN network"
+            ),
+            ("vni: 5001, as: 65000,", "vni: 5000, udp: 4790, as: 65000,", "even if the UDP ports differ"),
             ("address: 100.64.9.2, as: 65000", "address: 100.64.9.2, as: 65000, password: x", "with a password"),
             ("tunnel: gre", "tunnel: vxlan", "needs UDP port 4789"),
         ] {

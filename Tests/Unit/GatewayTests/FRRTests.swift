@@ -142,7 +142,7 @@ import Wire
         let text = Uplinks.everything.replacing("interface: eth1", with: "interface: eth1\n            daemon: frr")
         #expect(try draw(text).ports[#require(PortPath("t/gw/up"))]?.uplink?.daemon == .frr)
         let error = #expect(throws: (any Error).self) { try draw(text.replacing("bfd: [50, 5]", with: "bfd: [40, 5]")) }
-        #expect("\(error.map { "\($0)" } ?? "")".contains("FRRouting takes no less"))
+        #expect("\(error.map { "\($0)" } ?? "")".contains("the minimum of FRRouting"))
         let other = #expect(throws: (any Error).self) {
             try draw(text.replacing("daemon: frr", with: "daemon: quagga"))
         }

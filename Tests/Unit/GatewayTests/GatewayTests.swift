@@ -92,12 +92,12 @@ import Wire
             ("bfd: [50, 5]", "bfd: [5]", "bfd is 5"),
             ("hold: 30", "hold: 2", "hold is \"2\""),
             ("\"s3cr%t\"", "\"s3 cr\"", "has a password that routing daemons don't accept"),
-            ("address: 100.64.1.3,", "address: 100.64.9.3,", "is in no network of the port"),
-            ("address: 100.64.1.3,", "address: 100.64.1.1,", "is there twice"),
+            ("address: 100.64.1.3,", "address: 100.64.9.3,", "is not in any network of the port"),
+            ("address: 100.64.1.3,", "address: 100.64.1.1,", "appears twice"),
             ("address: 100.64.1.3,", "address: 100.64.1.2,", "is the port's own address"),
             ("10.0.0.0/8 le 24", "10.0.0.0/8 le 33", "use 10.0.0.0/8"),
-            ("host: h1\n            interface: eth1\n            ", "", "no interface to reach them by"),
-            ("        bgp: {", "        # {", "no autonomous system"),
+            ("host: h1\n            interface: eth1\n            ", "", "is not bound to an interface"),
+            ("        bgp: {", "        # {", "has no AS number"),
             ("no-export", "65536:1", "use 65001:77"),
         ] {
             let text = Uplinks.everything.replacing(from, with: to)

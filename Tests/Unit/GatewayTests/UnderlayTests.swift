@@ -60,10 +60,10 @@ import Wire
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 'fe80::1', as: 2 }]", "link-local address"),
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1 }]", "as is missing"),
         ("loopback: 127.0.0.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2 }]", "127.0.0.1 isn't a host address"),
-        ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2, far: true }]", "is far"),
+        ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2, far: true }]", "is multihop"),
         ("loopback: 192.0.2.1\nas: 1\npeers: [{ address: 10.0.0.1, as: 2, bfd: [1] }]", "bfd is"),
         ("loopback: 192.0.2.1\nas: 1\nrouters: []", "\"routers\" is not known here"),
-        ("[]", "a list of \"name: value\" lines belongs here"),
+        ("[]", "expected \"name: value\" lines"),
     ])
     func `what can't be of a host is told`(_ text: String, _ words: String) {
         do {
@@ -118,7 +118,7 @@ import Wire
             waitUntil { second.status().failures == 1 && second.status().isRunning && pid() != number }
             #expect(second.status().isRunning && second.status().failures == 1, "\(second.status())")
             // A card that comes later is a peer's from then on.
-            #expect(second.status().peers[0].problem == "no card has an address in its network")
+            #expect(second.status().peers[0].problem == "no NIC has an address in the peer's subnet")
             try RouteNetlink().addVeth("eth1", mtu: 1500, peer: "far", peerNamespace: host.descriptor.number)
             try RouteNetlink().setUp("eth1")
             try RouteNetlink().addAddress(

@@ -29,7 +29,7 @@ import Testing
         let isNews = watch.take(MemberResult(.status, detail: 503), rise: 2, fall: 2, now: 9)
         #expect(!isNews)
         #expect(watch.health == MemberHealth(isUp: false, .status, detail: 503, since: 7))
-        #expect(watch.health?.reason == "answered with status 503")
+        #expect(watch.health?.reason == "responded with status 503")
     }
 
     @Test func `only so many results in a row change a member, whoever watched it before`() {

@@ -33,12 +33,12 @@ import Wire
     }
 
     @Test func `a tunnel's alarm names the likeliest cause`() {
-        #expect(text(tunnel(.down)).contains("its node doesn't answer"))
+        #expect(text(tunnel(.down)).contains("its node doesn't respond"))
         #expect(text(tunnel(.down), isAnswering: true).contains("open UDP 4789 between"))
         #expect(text(tunnel(.down, by: "gre"), isAnswering: true).contains("IP protocol 47"))
         #expect(text(tunnel(.down, silence: 1), isAnswering: true).contains("from 192.0.2.1 on h2"))
         #expect(text(tunnel(.unknown)).contains("start the node of h2"))
-        #expect(text(tunnel(.up), tunnel(.down)).contains("another one carries all"))
+        #expect(text(tunnel(.up), tunnel(.down)).contains("all traffic uses another tunnel"))
         #expect(text(tunnel(.up, fullSizeSilence: 6)).contains("1500 bytes"))
     }
 

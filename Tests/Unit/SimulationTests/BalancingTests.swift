@@ -88,7 +88,7 @@ import Wire
             at: "t/a/one")
         #expect(answer.talk == "10.0.1.11:8080 > 203.0.113.99:5001")
         let said = out.verdict.trace.map(\.text).joined(separator: "\n")
-        #expect(said.contains("203.0.113.10:80 is 10.0.1.11:8080, pool web, by turns"), "\(said)")
+        #expect(said.contains("203.0.113.10:80 -> 10.0.1.11:8080, pool web, round robin"), "\(said)")
     }
 
     @Test func `who asks a member itself, by the port that its connection to the virtual address has, is told apart`()
@@ -141,7 +141,7 @@ import Wire
         let back = host.carry(
             host.packet(tcp, "t/a/two", "fd00:1::12", 80, "2001:db8::99", 5000, via: "t/gw/a", flags: 0x12),
             at: "t/a/two")
-        #expect(back.verdict.trace.contains { $0.text.contains("return of") }, "\(back.talk)")
+        #expect(back.verdict.trace.contains { $0.text.contains("reply to") }, "\(back.talk)")
     }
 
     @Test func `what is asked by no virtual address the router answers itself`() throws {

@@ -230,10 +230,10 @@ import Wire
     @Test func `what DHCPv6 does not tell is refused, with the way it is told`() throws {
         for (said, word) in [
             ("{ router: \"fd00:1::1\" }", "router"), ("{ mtu: 1400 }", "mtu"), ("{ server: \"fd00:1::2\" }", "server"),
-            ("{ dns: [9.9.9.9] }", "no IPv6 address"),
-            ("{ range: \"fd00:2::1-fd00:2::5\" }", "no address of the network"),
+            ("{ dns: [9.9.9.9] }", "not an IPv6 address"),
+            ("{ range: \"fd00:2::1-fd00:2::5\" }", "not a usable address in the subnet"),
             ("{ range: \"fd00:1::9-fd00:1::5\" }", "ends before"),
-            ("{ range: \"fd00:1::1-fd00:1::ff:ffff\" }", "to give"),
+            ("{ range: \"fd00:1::1-fd00:1::ff:ffff\" }", "addresses to lease"),
             ("{ stateless: true, range: \"fd00:1::5\" }", "stateless"), ("{ options: [\"23 0x00\"] }", "option 23"),
             ("{ subnet: 10.0.1.0/24, stateless: true }", "IPv4"),
         ] {

@@ -89,7 +89,7 @@ import Wire
         #expect(back.talk == "10.0.1.100:80 > 10.0.1.11:40000")
         #expect(back.key.etherSource == host.mac("t/gw/a") && back.key.etherDestination == host.mac("t/a/one"))
         #expect(checksumFaults(back.frame) == [])
-        #expect(back.verdict.trace.contains { $0.text.contains("between neighbors: taken to the router") })
+        #expect(back.verdict.trace.contains { $0.text.contains(": redirected to the router") })
         // What follows goes the same ways.
         #expect(ask(host, one, 40_000, ("10.0.1.100", 80)).talk == out.talk)
         let later = reply(host, out, from: "t/a/two", to: "t/a/one", flags: 0x18)

@@ -241,7 +241,7 @@ import Wire
             var other = topology
             other.routers[gateway]?.routes.append(
                 Route(destination: Prefix(address("198.51.100.0"), length: 24), nextHop: way))
-            #expect(other.problems().contains { $0.reason.contains("checks members") })
+            #expect(other.problems().contains { $0.reason.contains("reserved for health checks") })
         }
         #expect(topology.problems().isEmpty)
     }

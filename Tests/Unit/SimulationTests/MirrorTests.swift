@@ -192,7 +192,7 @@ import Wire
             ("{ w: { from: a/one, to: erspan 203.0.113.1 session 1024 } }", "to is"),
             ("{ w: { from: a/one, to: sec/ids, length: 10 } }", "length is \"10\""),
             ("{ w: { from: a/one, to: sec/ids, limit: 10 } }", "limit"),
-            ("{ w: { from: a/one, to: sec/ids, match: [{ state: new }] } }", "asks for connections"),
+            ("{ w: { from: a/one, to: sec/ids, match: [{ state: new }] } }", "matches on connection state"),
             ("{ w: { from: a/one, to: sec/ids, match: [{ sourceGroup: none }] } }", "address group none"),
             ("{ w: { from: a/one, to: sec/ids, size: 5 } }", "size"),
         ] {

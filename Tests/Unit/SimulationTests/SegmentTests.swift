@@ -149,7 +149,7 @@ import Wire
             let path = try #require(PortPath("t/a/\(name)"))
             after.ports[path]?.vlan = .access(7)
             let problems = after.problems(after: TopologyDifference(from: before, to: after))
-            #expect(problems.contains { "\($0)".contains("other VLANs") }, "\(name): \(problems)")
+            #expect(problems.contains { "\($0)".contains("different VLANs") }, "\(name): \(problems)")
         }
     }
 
@@ -183,7 +183,7 @@ import Wire
 
     @Test func `a segment's ports must lead to one network`() {
         for (text, problem) in [
-            ("wall2: { host: h2, interface: lan, segment: wall, vlan: 7 }", "which has other VLANs"),
+            ("wall2: { host: h2, interface: lan, segment: wall, vlan: 7 }", "which has different VLANs"),
             ("wall2: { host: h2, interface: lan, segment: wall, address: 10.0.0.1/24 }", "has addresses"),
             ("wall2: { host: h2, interface: lan, preference: 7 }", "no segment"),
         ] {
@@ -227,11 +227,11 @@ import Wire
         ("host: h1, vxlan: { vni: 16777216, vteps: [192.0.2.50] }", "gre", "1 to 16777215"),
         ("host: h1, vxlan: { vni: 1, vteps: [here] }", "gre", "vteps is \"here\""),
         ("host: h1, vxlan: { vni: 1, vteps: [224.0.0.1] }", "gre", "which isn't a host address"),
-        ("host: h1, vxlan: { vni: 1 }", "gre", "names no end points"),
+        ("host: h1, vxlan: { vni: 1 }", "gre", "has no VTEPs"),
         ("host: h1, interface: eth1, vxlan: { vni: 1, vteps: [192.0.2.50] }", "gre", "another binding"),
         ("vxlan: { vni: 1, vteps: [192.0.2.50] }", "gre", "another binding"),
         ("host: h1, address: 10.0.0.1/24, vxlan: { vni: 1, vteps: [192.0.2.50] }", "gre", "with addresses"),
-        ("host: h1, vxlan: { vni: 1, vteps: [192.0.2.50] }", "vxlan", "whose tunnels have it"),
+        ("host: h1, vxlan: { vni: 1, vteps: [192.0.2.50] }", "vxlan", "which the overlay tunnels use"),
     ])
     func `what can't be is told with its reason`(_ port: String, _ tunnel: String, _ reason: String) {
         let error = #expect(throws: (any Error).self) { try draw(drawing(port, tunnel: tunnel)) }

@@ -179,7 +179,7 @@ import Wire
             #expect(refusal(["a1": through, "b1": other]).contains("as ports of bridge t/b do"))
         }
         let halves = refusal(["a1": through, "a2": "[{ through: [s/ids, s/in] }]"])
-        #expect(halves.contains("where others come back by another port"))
+        #expect(halves.contains("which other service chains pair with a different port"))
     }
 
     @Test func `a network of its own for each way, and no copies by a service's port`() {
@@ -195,7 +195,7 @@ import Wire
         for target in ["s/ids", "s/in"] {
             let mirrored = drawing(["a1": "[{ through: [s/ids, s/in] }]"]).replacing(
                 "    addressGroups:", with: "    mirrors: { m: { from: a, to: \(target) } }\n    addressGroups:")
-            #expect(told(mirrored).contains("copies would come back"))
+            #expect(told(mirrored).contains("mirrored packets would return"))
         }
     }
 

@@ -280,17 +280,21 @@ private func entry(_ index: UInt64, _ transaction: Transaction) -> Entry {
             return problems.contains { $0.reason.contains(text) }
         }
         _ = try run(1, .putToken(JoinToken(id: "k", secretHash: [1], expires: 100, role: nil)))
-        #expect(isRefused(try run(2, .join(token: "k", secretHash: [2], node(5, "a"), nil)), "none of this cluster"))
+        #expect(
+            isRefused(
+                try run(2, .join(token: "k", secretHash: [2], node(5, "a"), nil)), "doesn't belong to this cluster"))
         #expect(try run(3, .join(token: "k", secretHash: [1], node(5, "a"), Host(name: "a"))) == .done(3))
         #expect(state.topology.hosts["a"] != nil)
         #expect(state.nodes[NodeID(5)]?.role == .voter)
         // The same node may ask again; another one may not.
         #expect(try run(4, .join(token: "k", secretHash: [1], node(5, "a"), nil)) == .done(3))
-        #expect(isRefused(try run(5, .join(token: "k", secretHash: [1], node(6, "b"), nil)), "used already"))
+        #expect(isRefused(try run(5, .join(token: "k", secretHash: [1], node(6, "b"), nil)), "already used"))
         _ = try run(6, .putToken(JoinToken(id: "l", secretHash: [1], expires: 100, role: .learner)))
         #expect(
-            isRefused(try run(7, .join(token: "l", secretHash: [1], node(6, "b"), nil), time: 101), "ended 1 s ago"))
-        #expect(isRefused(try run(8, .join(token: "l", secretHash: [1], node(6, "a"), nil)), "is the name of node 5"))
+            isRefused(try run(7, .join(token: "l", secretHash: [1], node(6, "b"), nil), time: 101), "expired 1 s ago"))
+        #expect(
+            isRefused(
+                try run(8, .join(token: "l", secretHash: [1], node(6, "a"), nil)), "is already the name of node 5"))
         // Who was removed stays out.
         _ = try run(9, .putNode(node(7, "c")))
         _ = try run(10, .removeNode(NodeID(7)))

@@ -172,7 +172,7 @@ import Wire
         let (first, second) = (try cluster[1], try cluster[2])
         first.closeOutdatedConnections()
         #expect(wasDone(try await second.submit([bridge("before")])))
-        #expect(!cluster.log.lines.contains { $0.contains("has ended") })
+        #expect(!cluster.log.lines.contains { $0.contains("has expired") })
         first.use(try TestCluster().credentials(1))
         first.closeOutdatedConnections()
         await #expect(throws: StoreRefusal.self) { try await second.submit([bridge("shut")], timeout: .seconds(1)) }

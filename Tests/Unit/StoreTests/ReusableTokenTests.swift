@@ -36,7 +36,7 @@ struct ReusableTokenTests {
         let results = try [
             join(1, "a"), join(2, "b"), join(1, "a"), join(3, "a"), join(3, "c"), join(4, "d"), join(2, "b"),
         ]
-        #expect(results == [nil, nil, nil, "is the name of node 1 already", nil, "was used already, by 3 nodes", nil])
+        #expect(results == [nil, nil, nil, "is already the name of node 1", nil, "was already used by 3 nodes", nil])
         #expect(try SnapshotFile.decode(SnapshotFile.backup(of: state)).state.tokens == state.tokens)
     }
 
@@ -49,7 +49,7 @@ struct ReusableTokenTests {
 
     @Test mutating func expiryAndRemovalEndTheRemainingUses() throws {
         let results = try [join(1, "a"), join(2, "b", time: 101), refusal(.removeNode(NodeID(1))), join(2, "a")]
-        #expect(results == [nil, "ended 1 s ago", nil, "is none of this cluster"])
+        #expect(results == [nil, "expired 1 s ago", nil, "doesn't belong to this cluster"])
     }
 
     @Test func onlyAReusableTokenNeedsAFinishedUpgrade() {

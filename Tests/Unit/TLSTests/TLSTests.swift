@@ -185,7 +185,7 @@ private final class ErrorCollector: ChannelInboundHandler {
             TLSContext(identity: nil, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: server, authorities: [authority.certificate], verification: .required))
         try pair.carry()
-        #expect(pair.serverErrors.errors == [.untrusted("it showed none")])
+        #expect(pair.serverErrors.errors == [.untrusted("no certificate was presented")])
         let lenient = try TLSPair(
             TLSContext(identity: nil, authorities: [authority.certificate], verification: .required),
             TLSContext(identity: server, authorities: [authority.certificate], verification: .optional))

@@ -29,6 +29,6 @@ import Topology
 
     @Test func `inherited guarantees count against the host's rate`() throws {
         #expect(try topology("{ guarantee: 45M }").promised(by: "h1") == 90_000)
-        #expect { try topology("{ guarantee: 46M }") } throws: { "\($0)".contains("promises 92M") }
+        #expect { try topology("{ guarantee: 46M }") } throws: { "\($0)".contains("guarantees 92M") }
     }
 }

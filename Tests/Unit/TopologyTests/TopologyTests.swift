@@ -60,9 +60,9 @@ import Wire
         topology.ports[two]?.mac = MACAddress(bits: 0x0100_0000_0000)
         let reasons = topology.problems().map(\.reason)
         #expect(reasons.contains("host h9 does not exist"))
-        #expect(reasons.contains("\"a-name-that-is-too-long\" cannot name a network interface"))
+        #expect(reasons.contains("\"a-name-that-is-too-long\" is not a valid interface name"))
         #expect(reasons.contains("10.0.1.0 is the network address of 10.0.1.0/24"))
-        #expect(reasons.contains("MAC 01:00:00:00:00:00 is not that of one station"))
+        #expect(reasons.contains("MAC 01:00:00:00:00:00 is not a valid unicast address"))
         #expect(topology.problems().allSatisfy { !$0.remedy.isEmpty })
     }
 

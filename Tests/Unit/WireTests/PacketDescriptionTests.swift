@@ -26,13 +26,13 @@ import Wire
     }
 
     @Test(arguments: [
-        ("", "say icmp to ADDRESS"), ("gre to 1.2.3.4", "say icmp to ADDRESS"), ("icmp", "say icmp to ADDRESS"),
-        ("icmp to 1.2.3.4 5.6.7.8", "say icmp to ADDRESS"),
+        ("", "usage: icmp to ADDRESS"), ("gre to 1.2.3.4", "say icmp to ADDRESS"), ("icmp", "say icmp to ADDRESS"),
+        ("icmp to 1.2.3.4 5.6.7.8", "usage: icmp to ADDRESS"),
         // The word is in its place: what belongs there is enough.
         ("icmp to nowhere", "\"nowhere\" is not an address: write it like 10.0.0.1"),
         ("tcp to 1.2.3.4:99999", "\"99999\" is not a number from 0 to 65535"),
         ("icmp to 1.2.3.4 ttl 300", "\"300\" is not a number from 0 to 255"),
-        ("udp 1.2.3.4:1 > fd00::1", "two families"), ("icmp to 1.2.3.4 vlan 5000", "does not exist"),
+        ("udp 1.2.3.4:1 > fd00::1", "different address families"), ("icmp to 1.2.3.4 vlan 5000", "does not exist"),
     ])
     func `what is no packet is refused with how to say one`(_ text: String, _ reason: String) {
         #expect { try PacketDescription(parsing: text) } throws: { "\($0)".contains(reason) }

@@ -74,7 +74,8 @@ extension OverviewAnswer {
                 ? Trouble(
                     hosts: [], cause: "\(host) has ports, but no node",
                     remedy: "rejoin the host, or move the ports listed by: selvage get ports --host \(host)")
-                : Trouble(hosts: [], cause: "a host that runs your workloads isn't responding", remedy: "contact an operator")
+                : Trouble(
+                    hosts: [], cause: "a host that runs your workloads isn't responding", remedy: "contact an operator")
         }
     }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Figures of a node, read at one time. Commands, their JSON, `/metrics` and docs/counters.md follow from ``counters``.
+/// Figures of a node, read at one time. Commands, their JSON, `/metrics` and docs/reference/metrics.md follow from ``counters``.
 package protocol Counts: Sendable {
     /// In the order in which commands print them.
     static var counters: [Counter<Self>] { get }

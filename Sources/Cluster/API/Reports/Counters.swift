@@ -27,7 +27,8 @@ package struct PacketCounts: Counts {
     private static let changes = Metric.by(
         "change", "selvage_flow_changes_total", "Datapath flow table changes, by kind.")
     private static let held = Metric.by(
-        "outcome", "selvage_packets_held_total", "Packets queued during a connection state query to other hosts, by outcome.")
+        "outcome", "selvage_packets_held_total",
+        "Packets queued during a connection state query to other hosts, by outcome.")
     private static let parked = Metric.by(
         "outcome", "selvage_packets_parked_total", "Packets that needed ARP or NDP resolution, by outcome.")
     private static let stored = Metric.by("kind", "selvage_state_rows", "Flow state entries on this host, by kind.")
@@ -37,7 +38,9 @@ package struct PacketCounts: Counts {
 
     package static let counters: [Counter<Self>] = [
         Counter("flow hits", { $0.datapath?.hits }, packets("flow"), help: "Packets that matched a flow."),
-        Counter("flow misses", { $0.datapath?.misses }, packets("simulation"), help: "Packets that matched no flow and caused an upcall."),
+        Counter(
+            "flow misses", { $0.datapath?.misses }, packets("simulation"),
+            help: "Packets that matched no flow and caused an upcall."),
         Counter(
             "upcalls lost", { $0.datapath?.lost }, packets("lost"),
             help: "Upcalls dropped because a queue was full or their port exceeded its fair share."),
@@ -74,7 +77,9 @@ package struct PacketCounts: Counts {
             help: "Queued packets released because another host had their connection state."),
         Counter(
             "held for a port that may come", { $0.threads.strays },
-            Metric("selvage_packets_stray_total", "Tunnel packets queued because their port isn't bound on this host yet, as during a migration.")
+            Metric(
+                "selvage_packets_stray_total",
+                "Tunnel packets queued because their port isn't bound on this host yet, as during a migration.")
         ),
         Counter(
             "refused", { $0.datapath?.refused }, requests("refused"),
@@ -92,7 +97,8 @@ package struct PacketCounts: Counts {
             "not learned, full", { $0.state.refused }, refused("learned"),
             help: "MACs and neighbors not learned because a limit was reached."),
         Counter("flows", { $0.datapath?.flows }, Metric("selvage_datapath_flows", "Flows in the datapath.")),
-        Counter("masks", { $0.datapath?.masks }, Metric("selvage_datapath_masks", "Distinct flow masks in the datapath.")),
+        Counter(
+            "masks", { $0.datapath?.masks }, Metric("selvage_datapath_masks", "Distinct flow masks in the datapath.")),
         Counter(
             "simulated", { $0.threads.simulated },
             Metric("selvage_packets_simulated_total", "Packets processed by the slow path (the topology simulation).")),
@@ -113,7 +119,9 @@ package struct PacketCounts: Counts {
             help: "Flows not installed because their tenant had reached its `flows` quota."),
         Counter(
             "rate limited", { $0.threads.rateLimited },
-            Metric("selvage_packets_rate_limited_total", "ICMP errors, replies, DNS queries and address announcements dropped by a rate limit.")),
+            Metric(
+                "selvage_packets_rate_limited_total",
+                "ICMP errors, replies, DNS queries and address announcements dropped by a rate limit.")),
         Counter("from unbound ports", { $0.threads.unbound }, help: "Packets from interfaces without a virtual port."),
         Counter(
             "connections", { UInt64($0.state.connectionCount.count) }, stored("connection"),
@@ -138,10 +146,13 @@ package struct PacketCounts: Counts {
             help: "NAT mappings not created because the table was full or a quota was reached."),
         Counter(
             "ports not found at once", { $0.state.withPorts { $0.shortages } },
-            Metric("selvage_translation_ports_missed_total", "SNAT port allocations that found this host's leased port blocks full or nearly full.")),
+            Metric(
+                "selvage_translation_ports_missed_total",
+                "SNAT port allocations that found this host's leased port blocks full or nearly full.")),
         Counter("rules logged", { $0.threads.logged }, help: "Log lines that rules wrote."),
         Counter(
-            "rules not logged, too many", { $0.threads.unlogged }, help: "Log lines suppressed by their rule's rate limit."),
+            "rules not logged, too many", { $0.threads.unlogged },
+            help: "Log lines suppressed by their rule's rate limit."),
         Counter(
             "rules not logged, over the tenant's share", { $0.threads.overLogShare },
             help: "Log lines suppressed by their tenant's `logLines` quota."),
@@ -208,7 +219,9 @@ package struct ReplicationCounts: Counts {
             Metric("selvage_state_told_bytes_total", "Bytes of flow state replicated to other nodes.")),
         Counter(
             "pushed ahead of a packet", { $0.replication.pushed },
-            Metric("selvage_state_pushed_total", "Datagrams that replicated new flow state before its packet was forwarded, one per peer.")),
+            Metric(
+                "selvage_state_pushed_total",
+                "Datagrams that replicated new flow state before its packet was forwarded, one per peer.")),
         Counter(
             "asked others for a packet", { $0.replication.wanted }, queries("asked"),
             help: "Connection state queries sent to other hosts."),
@@ -224,7 +237,8 @@ package struct ReplicationCounts: Counts {
                 """),
         Counter("tables compared", { $0.compared }, help: "Completed comparisons of flow state with other nodes."),
         Counter(
-            nil, { $0.compared &- $0.differed }, comparisons("equal"), help: "Flow state comparisons that found both nodes in sync."),
+            nil, { $0.compared &- $0.differed }, comparisons("equal"),
+            help: "Flow state comparisons that found both nodes in sync."),
         Counter(
             "of those differed", { $0.differed }, comparisons("differed"),
             help: "Flow state comparisons that found a difference."),

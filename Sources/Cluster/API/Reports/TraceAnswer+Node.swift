@@ -14,7 +14,9 @@ extension TraceAnswer {
                 "match", Schema(of: [[String]].self), required: true, "The fields that were read, with their values."),
             .init("flow", .string(), required: true, "A description of the matching datapath flow."),
             .init("egress", Schema(of: [String].self), required: true, "The packet's destination hosts."),
-            .init("detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from service functions."),
+            .init(
+                "detours", Schema(of: [TraceDetour].self), required: true, "Packets that return from service functions."
+            ),
             .init(
                 "denial", Schema(of: TraceDenial.self), "Where a new rule would allow the packet, and its fields there."
             ),

@@ -177,7 +177,9 @@ struct TrafficEndpoints {
         }
         guard words.count == 4, words[2] == ">", let transport = PublishedPort.Transport(rawValue: words[0]),
             ends.count == 2, ends[0].address.family == ends[1].address.family
-        else { throw .invalid(text, "isn't a valid connection", "write tcp, udp or sctp, then ADDRESS:PORT > ADDRESS:PORT") }
+        else {
+            throw .invalid(text, "isn't a valid connection", "write tcp, udp or sctp, then ADDRESS:PORT > ADDRESS:PORT")
+        }
         return ConnectionTuple(
             source: ends[0].address, destination: ends[1].address, sourcePort: ends[0].port,
             destinationPort: ends[1].port, ipProtocol: transport.number)
@@ -191,7 +193,8 @@ extension Call {
             return try port(in: topology).path
         }
         guard routers.count == 1 else {
-            throw APIError.invalid(name, "matches \(routers.count) routers", "use a more specific name, such as \(first)/outside")
+            throw APIError.invalid(
+                name, "matches \(routers.count) routers", "use a more specific name, such as \(first)/outside")
         }
         return PortPath(device: first, name: "outside")
     }

@@ -102,7 +102,8 @@ extension Draft {
         }
         guard let after = new(key) else { return before?.reservedDeletion }
         if let change = after.reservedChange(from: before) { return change }
-        return bypassesVLANs(after, before) ? "mirrors or service chains that send to a port whose VLANs an operator has set" : nil
+        return bypassesVLANs(after, before)
+            ? "mirrors or service chains that send to a port whose VLANs an operator has set" : nil
     }
 
     /// Whether a new mirror or service sends to a bound port in VLANs that it doesn't carry. Their frames keep the tags that

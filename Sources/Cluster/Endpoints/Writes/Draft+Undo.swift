@@ -14,7 +14,8 @@ extension Draft {
         guard let record = state.changeLog[revision],
             call.caller.tenant == nil || all.contains(where: { $0.key.tenant == call.caller.tenant })
         else {
-            throw APIError(.notFound, [Problem(name, "isn't in the history", remedy: "selvage history lists the revisions")])
+            throw APIError(
+                .notFound, [Problem(name, "isn't in the history", remedy: "selvage history lists the revisions")])
         }
         // Before anything names an object of another tenant.
         if let tenant = call.caller.tenant, all.contains(where: { $0.key.tenant != tenant }) {
@@ -28,7 +29,8 @@ extension Draft {
         }
         guard !record.author.principal.isNode, !all.contains(where: { $0.key.tenant == NeutronResource.tenant })
         else {
-            throw APIError.invalid(name, "was made by a node, or for OpenStack", "undo it with the tool that requested it")
+            throw APIError.invalid(
+                name, "was made by a node, or for OpenStack", "undo it with the tool that requested it")
         }
         if record.author.principal.isKubernetes {
             throw APIError.invalid(name, "was made for Kubernetes", "change the resource there")

@@ -163,7 +163,8 @@ extension Replica {
         case .changing: .changing
         case .noVoters: .refused("the cluster would have no voters", "keep at least one voter")
         case .notVoter:
-            .refused("it isn't a voter, or is already the leader", "choose another voter; selvage cluster list shows them")
+            .refused(
+                "it isn't a voter, or is already the leader", "choose another voter; selvage cluster list shows them")
         case .stopped: .stopped("it stopped")
         case .unsupportedCommand:
             .refused("a node's version doesn't support this change", "upgrade all nodes, then selvage cluster upgrade")

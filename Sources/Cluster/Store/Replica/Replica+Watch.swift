@@ -84,7 +84,8 @@ extension Replica {
         case .unwritable(let reason):
             return Alarm(
                 .unwritable, "\(name) can't write to its disk: \(reason)",
-                remedy: "free space or inodes in \(directory), or mount it writable; the node then resumes automatically")
+                remedy:
+                    "free space or inodes in \(directory), or mount it writable; the node then resumes automatically")
         case .hanging(let seconds):
             return Alarm(
                 .slowDisk, "a write to the disk of \(name) hasn't returned for \(seconds) s",
@@ -214,7 +215,8 @@ extension Replica {
         let spare = voters.count - lost.count - (voters.count / 2 + 1)
         let outlook =
             spare > 0
-            ? "only \(spare) more may fail" : spare == 0 ? "the next failure stops all changes" : "no changes are possible"
+            ? "only \(spare) more may fail"
+            : spare == 0 ? "the next failure stops all changes" : "no changes are possible"
         return Alarm(
             .reserve,
             "\(voters.count - lost.count) of \(voters.count) voters are healthy, so \(outlook) "

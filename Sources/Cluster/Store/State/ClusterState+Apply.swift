@@ -254,7 +254,7 @@ extension ClusterState {
             if revision == topology.revision { return nil }
             return Problem(
                 "the topology", "was changed at revision \(topology.revision), after \(revision)",
-                remedy: "read it again, then decide again")
+                remedy: "read it again, then retry")
         case .revision(let key, let revision):
             let found = versions[key]?.version.modified ?? 0
             if found == revision { return nil }
@@ -264,7 +264,7 @@ extension ClusterState {
                 case (_, 0): "already exists, since revision \(found)"
                 default: "was changed at revision \(found), after \(revision)"
                 }
-            return Problem(key.name, reason, remedy: "read it again, then decide again")
+            return Problem(key.name, reason, remedy: "read it again, then retry")
         }
     }
 

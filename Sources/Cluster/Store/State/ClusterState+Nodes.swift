@@ -41,7 +41,8 @@ extension ClusterState {
                     .refused,
                     [
                         Problem(
-                            "tokens", "there are \(tokens.count) already", remedy: "revoke some, or wait until they expire")
+                            "tokens", "there are \(tokens.count) already",
+                            remedy: "revoke some, or wait until they expire")
                     ])
             }
             touch(.token(token.id), &change)
@@ -66,7 +67,11 @@ extension ClusterState {
             if let known = stateKeys[key.number], known.fingerprint != key.fingerprint {
                 return .failed(
                     .refused,
-                    [Problem("state key \(key.number)", "is already used by another secret", remedy: "use a number that is free")])
+                    [
+                        Problem(
+                            "state key \(key.number)", "is already used by another secret",
+                            remedy: "use a number that is free")
+                    ])
             }
             // Only one key encrypts at a time.
             if key.state == .active {
@@ -172,7 +177,9 @@ extension ClusterState {
                 .refused,
                 [Problem("token \(tokenID)", reason, remedy: "create a new one: selvage cluster token")])
         }
-        guard var token = tokens[tokenID], token.secretHash == hash else { return refuse("doesn't belong to this cluster") }
+        guard var token = tokens[tokenID], token.secretHash == hash else {
+            return refuse("doesn't belong to this cluster")
+        }
         guard token.expires >= time else { return refuse("expired \(time - token.expires) s ago") }
         // A node that missed the answer repeats its request unchanged. A node that has started (epoch above 0) received it.
         if token.usedBy.contains(node.id), let known = nodes[node.id], known.name == node.name, known.epoch == 0,

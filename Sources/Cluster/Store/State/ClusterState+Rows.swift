@@ -236,7 +236,8 @@ extension ClusterState {
             cluster = try reader.cluster()
             self.format = reader.isAtEnd ? Transaction.baseFormat : try reader.number()
             guard self.format <= Transaction.format else {
-                throw MalformedBytes("a state of format \(self.format); this version supports up to \(Transaction.format)")
+                throw MalformedBytes(
+                    "a state of format \(self.format); this version supports up to \(Transaction.format)")
             }
             key = .cluster
         case 3:

@@ -93,7 +93,9 @@ extension ByteReader {
     mutating func node() throws(MalformedBytes) -> NodeRecord {
         let id = NodeID(try number())
         let name = try text()
-        guard let role = NodeRecord.Role(rawValue: try number()) else { throw MalformedBytes("a node with an unknown role") }
+        guard let role = NodeRecord.Role(rawValue: try number()) else {
+            throw MalformedBytes("a node with an unknown role")
+        }
         return NodeRecord(
             id: id, name: name, role: role, peerAddress: try text(), apiAddress: try text(), version: try text(),
             format: try number(), epoch: try longCount(), joined: try time(),
@@ -104,7 +106,9 @@ extension ByteReader {
         var token = JoinToken(id: try text(), secretHash: try data(), expires: try time(), role: nil)
         let code: UInt8 = try number()
         if code != 0 {
-            guard let role = NodeRecord.Role(rawValue: code) else { throw MalformedBytes("a token with an unknown role") }
+            guard let role = NodeRecord.Role(rawValue: code) else {
+                throw MalformedBytes("a token with an unknown role")
+            }
             token.role = role
         }
         let user: UInt64 = try number()

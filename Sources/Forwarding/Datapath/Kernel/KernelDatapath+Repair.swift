@@ -60,7 +60,8 @@ extension KernelDatapath {
             if !state.taken.isEmpty {
                 let names = HostReport.list(state.taken)
                 damage.reports.append(
-                    HostReport(.ports, "ports that another program removed from the kernel datapath were restored: \(names)"))
+                    HostReport(
+                        .ports, "ports that another program removed from the kernel datapath were restored: \(names)"))
             }
             return Set(ports.map { PortNumber($0.number) })
         } catch let error as SystemError where error.code == ENODEV {

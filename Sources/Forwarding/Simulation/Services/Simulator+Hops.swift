@@ -119,7 +119,8 @@ extension Simulator {
         portsEnteredByAll += 1
         if isTracing {
             note(
-                "service", Int(index), "returned by the service, \(isSent ? "sent by" : "destined for") \(fabric.portPaths[Int(entry.port)])")
+                "service", Int(index),
+                "returned by the service, \(isSent ? "sent by" : "destined for") \(fabric.portPaths[Int(entry.port)])")
         }
         guard port.isEnabled else { return drop(.portDisabled, at: entry.port) }
         if isSent {

@@ -76,7 +76,9 @@ extension Simulator {
         }
         if isTracing {
             let names = wanted.sorted().map { fabric.portPaths[Int($0)].description }.joined(separator: ", ")
-            note("bridge", bridge: device, names.isEmpty ? "no listeners for \(group)" : "\(group) has listeners at \(names)")
+            note(
+                "bridge", bridge: device,
+                names.isEmpty ? "no listeners for \(group)" : "\(group) has listeners at \(names)")
         }
         return .ports(wanted.sorted())
     }

@@ -123,7 +123,8 @@ extension Simulator {
         // Connections without ports or an identifier couldn't be told apart.
         guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
         switch state.source(for: request) {
-        case .found(let address, let port): return propose(original, tuple, source: address, port: port, "new connection", place)
+        case .found(let address, let port):
+            return propose(original, tuple, source: address, port: port, "new connection", place)
         case .pending, .exhausted: return refuse(.portsExhausted, place)
         }
     }

@@ -16,8 +16,10 @@ extension HealthMonitor: Record, CustomStringConvertible {
             .written { $1 == .api ? $0.isHTTP : $0.statuses != blank.statuses },
         Field("delay", \.delay, seconds, "Time between checks").always(),
         Field("timeout", \.timeout, seconds, "Time to wait for a response, up to `delay`").always(),
-        Field("rise", \.rise, .number(counts), "Consecutive successful checks that mark a member healthy").always(in: .api),
-        Field("fall", \.fall, .number(counts), "Consecutive failed checks that mark a member unhealthy").always(in: .api),
+        Field("rise", \.rise, .number(counts), "Consecutive successful checks that mark a member healthy").always(
+            in: .api),
+        Field("fall", \.fall, .number(counts), "Consecutive failed checks that mark a member unhealthy").always(
+            in: .api),
     ]
 
     private static let status = Form.text(

@@ -82,23 +82,39 @@ extension PoolMember: Record {
         return spelling
     }()
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "IP address of the member. The API shows 0.0.0.0 if `workload`, `alias` or `group` is set")
-            .usually("none").always(in: .api).identifyingItem(),
-        Field("workload", \.workload, .optional(.workload), "Instead of `address`: a workload port, with its configured or leased addresses")
-            .since(11).mentioning(.path).identifyingItem(),
+        Field(
+            "address", \.address, .address,
+            "IP address of the member. The API shows 0.0.0.0 if `workload`, `alias` or `group` is set"
+        )
+        .usually("none").always(in: .api).identifyingItem(),
+        Field(
+            "workload", \.workload, .optional(.workload),
+            "Instead of `address`: a workload port, with its configured or leased addresses"
+        )
+        .since(11).mentioning(.path).identifyingItem(),
         Field("alias", \.alias, .optional(.name), "Instead of `address`: all ports with this name or alias").excludes(
             "workload"
         ).since(11).identifyingItem(),
         Field("group", \.group, .optional(.name), "Instead of `address`: all ports in this security group").excludes(
             "workload", "alias"
         ).since(11).mentioning(.name(kinds: ["security-group"])).identifyingItem(),
-        Field("port", \.port, .optional(.number(1...65_535)), "Port that the member listens on").usually("the port that the client used")
-            .identifyingItem(),
-        Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Relative share of new connections").always(in: .api),
-        Field("state", \.state, .choice, "`drain`: new connections only from persistent clients. `down`: no new connections").always(in: .api),
-        Field("host", \.host, .optional(.name), "Host of the member, for `locality`").usually("the host of its port").since(14),
-        Field("leaving", \.isLeaving, .flag, "The member still serves traffic, but doesn't count for a VIP's `announce` and `healthPort`")
+        Field("port", \.port, .optional(.number(1...65_535)), "Port that the member listens on").usually(
+            "the port that the client used"
+        )
+        .identifyingItem(),
+        Field("weight", \.weight, .number(0...UInt16(largestWeight)), "Relative share of new connections").always(
+            in: .api),
+        Field(
+            "state", \.state, .choice,
+            "`drain`: new connections only from persistent clients. `down`: no new connections"
+        ).always(in: .api),
+        Field("host", \.host, .optional(.name), "Host of the member, for `locality`").usually("the host of its port")
             .since(14),
+        Field(
+            "leaving", \.isLeaving, .flag,
+            "The member still serves traffic, but doesn't count for a VIP's `announce` and `healthPort`"
+        )
+        .since(14),
     ]
 
     package var caption: String? { name }
@@ -120,8 +136,11 @@ extension VirtualAddress: Record {
         Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
         Field("address", \.address, .address, "Address that clients use").required(),
         Field("protocol", \.ipProtocol, protocols, "IP protocol").always(),
-        Field("port", \.ports, .set(.portRange).nonEmpty, "Ports that clients connect to; 64 ranges at most").inAPI("ports").required(),
-        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(.name(kinds: ["pool"])),
+        Field("port", \.ports, .set(.portRange).nonEmpty, "Ports that clients connect to; 64 ranges at most").inAPI(
+            "ports"
+        ).required(),
+        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(
+            .name(kinds: ["pool"])),
     ]
 
     private static let protocols = Form.ipProtocol.showing(

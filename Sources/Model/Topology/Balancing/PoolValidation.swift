@@ -102,7 +102,9 @@ extension Topology {
                 problem("\(virtual.address) isn't a valid host address", "use a unicast address")
             }
             if floating.contains(virtual.address) {
-                problem("\(virtual.address) is a floating IP of the router", "use different addresses for the VIP and the floating IP")
+                problem(
+                    "\(virtual.address) is a floating IP of the router",
+                    "use different addresses for the VIP and the floating IP")
             }
             if ![IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(virtual.ipProtocol) {
                 problem("\(IPProtocol.name(of: virtual.ipProtocol)) has no ports", "use tcp, udp or sctp")

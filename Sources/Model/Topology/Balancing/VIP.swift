@@ -58,21 +58,28 @@ extension VIP: TenantObject, OwnableObject {
         .inAPI("addresses").required(),
         Field("protocol", \.transport, .choice, "IP protocol").always(),
         Field("port", \.port, .number(1...65_535), "Port that clients use").required(),
-        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(.name(kinds: ["pool"])),
+        Field("pool", \.pool, .name, "Load balancer pool in the same tenant").required().mentioning(
+            .name(kinds: ["pool"])),
         Field("clients", \.clients, .list(.addressOrNetwork).nonEmpty, "Networks that may connect; 256 at most")
             .usually("all"),
-        Field("publish", \.isPublished, .flag, "Hosts accept traffic for the VIP from their physical networks").changed(by: .operatorsSet),
+        Field("publish", \.isPublished, .flag, "Hosts accept traffic for the VIP from their physical networks").changed(
+            by: .operatorsSet),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts to publish on").usually("all").needs("publish"),
         Field("externalPool", \.externalPool, .optional(.name), "Pool for clients outside the publishing host")
             .usually("`pool`").needs("publish").mentioning(.name(kinds: ["pool"])),
-        Field("announce", \.isAnnounced, .flag, "Hosts advertise the VIP on their LAN, or over BGP if the router has `hostBgp`")
-            .needs("publish").changed(by: .operatorsSet),
+        Field(
+            "announce", \.isAnnounced, .flag,
+            "Hosts advertise the VIP on their LAN, or over BGP if the router has `hostBgp`"
+        )
+        .needs("publish").changed(by: .operatorsSet),
         Field(
             "healthPort", \.healthPort, .optional(.number(1...65_535)),
             "HTTP port at which each host reports whether it has members"
         )
         .needs("publish").changed(by: .operatorsSet),
-        Field("entryPort", \.entryPort, .number(0...65_535), "Internal port between the hosts and the router. Read-only").only(
+        Field(
+            "entryPort", \.entryPort, .number(0...65_535), "Internal port between the hosts and the router. Read-only"
+        ).only(
             in: .api
         ).written { vip, _ in vip.isPublished },
     ]
@@ -103,8 +110,10 @@ package struct HostBGP: Record {
     package static let blank = HostBGP()
     package static let fields: [Field] = [
         Field("as", \.system, .system, "AS number of the hosts").required(),
-        Field("peers", \.peers, .records().nonEmpty, "Directly connected BGP peers of the hosts; 64 at most").labeled("peer")
-            .required(),
+        Field("peers", \.peers, .records().nonEmpty, "Directly connected BGP peers of the hosts; 64 at most").labeled(
+            "peer"
+        )
+        .required(),
     ]
 
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) {

@@ -51,10 +51,15 @@ extension Bridge: TenantObject, OwnableObject {
     private static let settings: [Field] = [
         Field("description", \.comment, .optional(.line), "Free-form description").since(12),
         Field("enabled", \.isEnabled, .flag, "A disabled bridge drops everything").always(in: .api),
-        Field("subnet", \.subnets, .list(.network), "Subnets of the bridge, used as defaults for routers, DHCP, RA and DNS")
-            .inAPI("subnets").always(in: .api),
-        Field("inbound", \.filters.inbound, .optional(.name), "Rule chain for frames that enter the bridge").naming("chain"),
-        Field("outbound", \.filters.outbound, .optional(.name), "Rule chain for frames that leave the bridge").naming("chain"),
+        Field(
+            "subnet", \.subnets, .list(.network),
+            "Subnets of the bridge, used as defaults for routers, DHCP, RA and DNS"
+        )
+        .inAPI("subnets").always(in: .api),
+        Field("inbound", \.filters.inbound, .optional(.name), "Rule chain for frames that enter the bridge").naming(
+            "chain"),
+        Field("outbound", \.filters.outbound, .optional(.name), "Rule chain for frames that leave the bridge").naming(
+            "chain"),
         Field(
             "security", \.security, .set(.name).protecting(unless: "security: []"),
             "Default security groups for workload ports that set none; 8 at most"
@@ -64,26 +69,37 @@ extension Bridge: TenantObject, OwnableObject {
         Field("ra", \.advertised, .records().switched(off: [], on: AdvertisedPrefix.all), "IPv6 router advertisements")
             .planned { $0.advertised.map { ("ra \($0.prefix)", $0.words(without: "prefix")) } },
         Field("dns", \.names, .optional(.record()).switched(off: nil), "Built-in DNS server for workload names"),
-        Field("multicast", \.multicast, .optional(.record()).switched(off: nil), "IGMP and MLD snooping: forwards multicast only to group members"),
-        Field("qos", \.quality, .record(), "Default `qos` for the bridge's ports").changed(by: .operatorsEnforce).since(4),
+        Field(
+            "multicast", \.multicast, .optional(.record()).switched(off: nil),
+            "IGMP and MLD snooping: forwards multicast only to group members"),
+        Field("qos", \.quality, .record(), "Default `qos` for the bridge's ports").changed(by: .operatorsEnforce).since(
+            4),
         Field(
             "assign", \.assignable, .list(DHCPSubnet.range),
             "Address ranges for automatic assignment, for example to containers"
         ).usually("the free addresses of `subnet`").since(4),
-        Field("sshKeys", \.metadata.sshKeys, Metadata.keys, "SSH public keys that cloud-init installs on all workloads of the bridge").since(6),
+        Field(
+            "sshKeys", \.metadata.sshKeys, Metadata.keys,
+            "SSH public keys that cloud-init installs on all workloads of the bridge"
+        ).since(6),
         Field("userData", \.metadata.userData, .optional(Metadata.text), "Default `userData` for the bridge's ports")
             .secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field("novaMetadata", \.relaysMetadata, .flag, "Proxies metadata requests to Nova. Set by the Neutron driver")
             .only(in: .api).changed(by: .operators).since(9),
-        Field("hostBridge", \.hostBridge, .optional(linuxBridge), "Linux bridge to create on every host. Guests attached to it get ports automatically")
-            .changed(by: .operatorsEnforce).since(12),
+        Field(
+            "hostBridge", \.hostBridge, .optional(linuxBridge),
+            "Linux bridge to create on every host. Guests attached to it get ports automatically"
+        )
+        .changed(by: .operatorsEnforce).since(12),
         Field(
             "guestRetention", \.guestRetentionSeconds, .seconds(0...31_536_000),
             "Seconds that the port of a deleted `hostBridge` guest is kept"
         )
         .changed(by: .operators).since(12),
-        Field("floodKey", .number(0...0xff_ffff), "Tunnel key for flooded frames. Read-only", get: \.floodKey).only(in: .api)
-            .always(),
+        Field("floodKey", .number(0...0xff_ffff), "Tunnel key for flooded frames. Read-only", get: \.floodKey).only(
+            in: .api
+        )
+        .always(),
     ]
 
     private static let linuxBridge = Form<String>.checked("up to 15 letters, digits, - and _; no sel- prefix") {
@@ -100,7 +116,8 @@ extension Bridge: TenantObject, OwnableObject {
         for range in assignable
         where range.count == 0 || !subnets.contains(where: { $0.contains(range.first) && $0.contains(range.last) }) {
             found.add(
-                path, "assign \(range) is not a valid range in the bridge's subnets", remedy: "write FIRST-LAST, both in one subnet")
+                path, "assign \(range) is not a valid range in the bridge's subnets",
+                remedy: "write FIRST-LAST, both in one subnet")
         }
         if security.count > SecurityGroup.groupsPerPort {
             found.add(

@@ -25,7 +25,9 @@ extension Host: OperatorObject {
             .planned { [("address", $0.value(.api)["tunnelAddresses"]?.words(members: ", ") ?? "")] },
         Field("address", \.tunnelAddresses["default"], .optional(address), "Tunnel address in the zone `default`")
             .only(in: .manifest).written { host, _ in host.hasOnlyDefaultZone }.unplanned(),
-        Field("rate", \.rate, .optional(.rate), "Link speed of the host's underlay interface. Required for bandwidth guarantees"),
+        Field(
+            "rate", \.rate, .optional(.rate),
+            "Link speed of the host's underlay interface. Required for bandwidth guarantees"),
         Field(
             "dnsNames", \.dnsNames,
             Form<[String]>.list(.domain).refusing("has more than 8 names", "remove some") { $0.items.count > 8 },

@@ -10,7 +10,8 @@ package struct HostInterface: Record {
     package static let blank = HostInterface(host: "", interface: "")
     package static let fields: [Field] = [
         Field("host", \.host, .name, "Host name").required(),
-        Field("interface", \.interface, .checked("the name of an interface", isValid), "Interface name on that host").required(),
+        Field("interface", \.interface, .checked("the name of an interface", isValid), "Interface name on that host")
+            .required(),
     ]
 
     package init(host: String, interface: String) { (self.host, self.interface) = (host, interface) }
@@ -64,7 +65,9 @@ extension Topology {
         var taken: [HostInterface] = []
         for path in ports.moving.sorted() {
             guard let port = ports[path], let next = port.next else { continue }
-            let (waits, remedy) = ("has a pending binding to \(next.interface) of \(next.host)", "use selvage bind to bind it immediately")
+            let (waits, remedy) = (
+                "has a pending binding to \(next.interface) of \(next.host)", "use selvage bind to bind it immediately"
+            )
             if port.kind == .router || port.vxlan != nil || port.segment != nil {
                 found.add(path, "\(waits), but is not a workload port", remedy: remedy)
             } else if hosts[next.host] == nil {

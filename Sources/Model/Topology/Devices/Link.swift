@@ -16,7 +16,9 @@ package struct Link: Record {
     package static let spelling = Spelling(short: "bridge")
     package static let fields: [Field] = [
         Field("bridge", \.bridge, .optional(device), "The bridge at the other end"),
-        Field("vlan", \.vlan, .number(0...4094), "VLAN on the bridge. For a link between bridges, the VLAN on this bridge"),
+        Field(
+            "vlan", \.vlan, .number(0...4094), "VLAN on the bridge. For a link between bridges, the VLAN on this bridge"
+        ),
         Field("name", \.name, .optional(.name), "Name of this device's port").usually("the other device's name"),
         Field("router", \.router, .optional(device), "Routers: the router at the other end").excludes("bridge").needs(
             "peer"

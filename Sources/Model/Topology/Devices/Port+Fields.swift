@@ -20,16 +20,20 @@ extension Port: OwnableObject {
             .usually("learned; generated for routers")
             .written { $1 == .api || $0.learnedAt == nil && $0.mac != derivedMAC(for: $0.path) }
             .unsummarized(),
-        Field("macSource", .choice, "Origin of `mac`. In requests, `mac` is ignored unless this is `configured`", get: \.macOrigin)
-            .only(in: .api).usually("configured")
-            .written { port, _ in port.isOfBridge && port.peer == nil },
+        Field(
+            "macSource", .choice, "Origin of `mac`. In requests, `mac` is ignored unless this is `configured`",
+            get: \.macOrigin
+        )
+        .only(in: .api).usually("configured")
+        .written { port, _ in port.isOfBridge && port.peer == nil },
         Field(
             "address", .list(.portAddress), "IP addresses of the workload or router port; 64 at most", get: \.addresses,
             set: { $0.addresses = $1 }
         )
         .inAPI("addresses").always(in: .api),
         Field(
-            "granted", .list(.addressOrNetwork), "Routers: external addresses that the tenant may use for NAT on this port",
+            "granted", .list(.addressOrNetwork),
+            "Routers: external addresses that the tenant may use for NAT on this port",
             get: \.granted, set: { $0.granted = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).since(5),
@@ -50,18 +54,24 @@ extension Port: OwnableObject {
         .only(in: .api).excludes("vlan"),
         Field("host", .optional(.name).showing(schema: .string()), "Host that the port is bound to", get: \.host)
             .changed(by: .operatorsSet),
-        Field("interface", .optional(.string), "Host interface that the port is bound to. In manifests, `none` unbinds the port", get: \.interface)
-            .changed(by: .operatorsSet)
-            .written { port, _ in port.interface != nil && port.interface != port.impliedInterface },
-        Field("peer", .optional(.port), "Port at the other end of the link. Its `peer` must be this port", get: \.peer).mentioning(
-            .path),
         Field(
-            "inbound", .optional(.name), "Rule chain for packets that enter the device through this port", get: \.filters.inbound,
+            "interface", .optional(.string),
+            "Host interface that the port is bound to. In manifests, `none` unbinds the port", get: \.interface
+        )
+        .changed(by: .operatorsSet)
+        .written { port, _ in port.interface != nil && port.interface != port.impliedInterface },
+        Field("peer", .optional(.port), "Port at the other end of the link. Its `peer` must be this port", get: \.peer)
+            .mentioning(
+                .path),
+        Field(
+            "inbound", .optional(.name), "Rule chain for packets that enter the device through this port",
+            get: \.filters.inbound,
             set: { $0.filters.inbound = $1 }
         )
         .naming("chain"),
         Field(
-            "outbound", .optional(.name), "Rule chain for packets that leave the device through this port", get: \.filters.outbound,
+            "outbound", .optional(.name), "Rule chain for packets that leave the device through this port",
+            get: \.filters.outbound,
             set: { $0.filters.outbound = $1 }
         )
         .naming("chain"),
@@ -79,15 +89,20 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).naming("security-group"),
         Field(
-            "allowed", .set(AllowedAddress.form), "Bridges: additional source addresses that port security allows; 64 at most",
+            "allowed", .set(AllowedAddress.form),
+            "Bridges: additional source addresses that port security allows; 64 at most",
             get: \.allowed, set: { $0.allowed = $1 }
         )
         .only(if: \.isOfBridge)
         .planned { [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))] },
-        Field("qos", .record(), "Bridges: rate limits, bandwidth guarantee and DSCP marking", get: \.quality, set: { $0.quality = $1 })
-            .only(if: \.isOfBridge).changed(by: .operators),
         Field(
-            "segment", .optional(.name), "Bridges: Ethernet segment, shared by redundant ports to the same external network", get: \.segmentName,
+            "qos", .record(), "Bridges: rate limits, bandwidth guarantee and DSCP marking", get: \.quality,
+            set: { $0.quality = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operators),
+        Field(
+            "segment", .optional(.name),
+            "Bridges: Ethernet segment, shared by redundant ports to the same external network", get: \.segmentName,
             set: { $0.segmentName = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators)
@@ -97,10 +112,14 @@ extension Port: OwnableObject {
             get: \.preference, set: { $0.preference = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).needs("segment").unplanned(),
-        Field("vxlan", .optional(.record()), "Connects the port to external VXLAN tunnel endpoints (VTEPs)", get: \.vxlan, set: { $0.vxlan = $1 })
-            .changed(by: .operators),
         Field(
-            "services", .records(), "Bridges: service chain for the workload's traffic; 4 service functions at most", get: \.services,
+            "vxlan", .optional(.record()), "Connects the port to external VXLAN tunnel endpoints (VTEPs)", get: \.vxlan,
+            set: { $0.vxlan = $1 }
+        )
+        .changed(by: .operators),
+        Field(
+            "services", .records(), "Bridges: service chain for the workload's traffic; 4 service functions at most",
+            get: \.services,
             set: { $0.services = $1 }
         )
         .only(if: \.isOfBridge)
@@ -136,12 +155,14 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).changed(by: .operators).since(4),
         Field(
-            "next", .optional(.record()), "Live migration: interface on another host that takes over when it sends its first frame",
+            "next", .optional(.record()),
+            "Live migration: interface on another host that takes over when it sends its first frame",
             get: \.next, set: { $0.next = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "keep", .optional(.seconds(0...86_400)), "Seconds until the port is cleaned up after its interface disappears",
+            "keep", .optional(.seconds(0...86_400)),
+            "Seconds until the port is cleaned up after its interface disappears",
             get: \.keep, set: { $0.keep = $1 }
         )
         .changed(by: .operators).only(in: .api).since(4),
@@ -155,8 +176,10 @@ extension Port: OwnableObject {
             set: { $0.container = $1 }
         )
         .changed(by: .operatorsSet).only(in: .api).since(6),
-        Field("aliases", .aliases, "Bridges: additional DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 })
-            .only(if: \.isOfBridge).since(6),
+        Field(
+            "aliases", .aliases, "Bridges: additional DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 }
+        )
+        .only(if: \.isOfBridge).since(6),
         Field(
             "card", .optional(.card), "Bridges: NIC that the port shares with `host`", get: \.card,
             set: { $0.card = $1 }
@@ -184,7 +207,8 @@ extension Port: OwnableObject {
         .only(if: \.isOfBridge).since(12),
         Field(
             "originalName", .optional(.checked("bridge/port", isLocalPort)),
-            "Name of the port before its first rename. Unchanged if omitted", get: \.originalName, set: { $0.originalName = $1 }
+            "Name of the port before its first rename. Unchanged if omitted", get: \.originalName,
+            set: { $0.originalName = $1 }
         )
         .only(in: .api).since(12),
         Field(

@@ -30,7 +30,9 @@ package struct PublishedPort: Record, Hashable {
     package func finish(_ given: Value, _ scope: Scope) throws(Mistake) { try checkRange() }
 
     func checkRange() throws(Mistake) {
-        if Int(max(port, target)) + Int(count) > 65_536 { throw Mistake("goes beyond port 65535", "publish fewer ports") }
+        if Int(max(port, target)) + Int(count) > 65_536 {
+            throw Mistake("goes beyond port 65535", "publish fewer ports")
+        }
     }
 }
 

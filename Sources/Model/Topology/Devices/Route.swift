@@ -55,12 +55,16 @@ extension Route: Record {
         Field("from", \.source, .optional(.network), "Source prefix").usually("all"),
         Field("via", .optional(.address), "Next-hop address", get: \.gateway),
         Field(
-            "port", .optional(.name).showing(schema: .string()), "Outgoing port. Without `via`, the destination is directly connected",
+            "port", .optional(.name).showing(schema: .string()),
+            "Outgoing port. Without `via`, the destination is directly connected",
             get: \.port
         )
         .usually("the port whose network contains `via`").mentioning(.ownPort),
-        Field("type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]), "`blackhole` drops packets silently; `reject` replies with an ICMP error")
-            .excludes("via", "port").usually("").written { route, _ in route.gateway == nil && route.port == nil },
+        Field(
+            "type", \.nextHop, .words([("blackhole", .blackhole), ("reject", .reject)]),
+            "`blackhole` drops packets silently; `reject` replies with an ICMP error"
+        )
+        .excludes("via", "port").usually("").written { route, _ in route.gateway == nil && route.port == nil },
         Field("weight", \.weight, .number(0...65_535), "Route metric; the lowest is preferred").always(in: .api),
     ]
 

@@ -57,9 +57,13 @@ extension Router: TenantObject, OwnableObject {
         Field("vips", \.translation.virtual, .records(), "Load balancer VIPs").labeled("VIP")
             .planned { $0.translation.virtual.map { ("vip \($0.id)", $0.description) } },
         Field("bgp", \.bgp, .optional(.record()), "BGP settings for all uplinks of the router").changed(by: .operators),
-        Field("near", \.prefersNear, .flag, "Among equal-cost routes, each host prefers those through its local ports").since(6),
-        Field("outside", \.outside, .choice, "`hosts` enables host egress: workloads use their host's default route and address")
-            .changed(by: .operatorsSet).since(6),
+        Field("near", \.prefersNear, .flag, "Among equal-cost routes, each host prefers those through its local ports")
+            .since(6),
+        Field(
+            "outside", \.outside, .choice,
+            "`hosts` enables host egress: workloads use their host's default route and address"
+        )
+        .changed(by: .operatorsSet).since(6),
         Field("reach", \.reach, .records(), "Destinations to allow that host egress blocks by default; 256 at most")
             .changed(by: .operatorsSet).since(6),
         Field(
@@ -67,8 +71,11 @@ extension Router: TenantObject, OwnableObject {
             "Host ports that are forwarded to workloads; 256 at most"
         )
         .changed(by: .operatorsSet).since(6).itemized { $0.publications.map(\.summary) },
-        Field("hostBgp", \.hostBGP, .optional(.record()), "Hosts advertise the router's VIP objects over BGP instead of on their LAN")
-            .changed(by: .operators).since(14),
+        Field(
+            "hostBgp", \.hostBGP, .optional(.record()),
+            "Hosts advertise the router's VIP objects over BGP instead of on their LAN"
+        )
+        .changed(by: .operators).since(14),
         Field("tunnelKey", \.outsideKey, .number(0...0xff_ffff), "Tunnel key for host egress. Read-only")
             .only(in: .api).written { router, _ in router.outside != .none }.since(6),
     ]

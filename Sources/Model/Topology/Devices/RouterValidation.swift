@@ -51,7 +51,9 @@ extension Topology {
         for route in router.routes {
             let name = "\(router.path) route to \(route.destination)"
             if let source = route.source, source.family != route.destination.family {
-                found.add(name, "from \(source) is in a different address family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                found.add(
+                    name, "from \(source) is in a different address family",
+                    remedy: "use IPv4 with IPv4, IPv6 with IPv6")
             }
             switch route.nextHop {
             case .blackhole, .reject: break
@@ -64,7 +66,8 @@ extension Topology {
             case .gateway(let gateway, let via):
                 if gateway.family != route.destination.family {
                     found.add(
-                        name, "via \(gateway) is in a different address family", remedy: "use IPv4 with IPv4, IPv6 with IPv6")
+                        name, "via \(gateway) is in a different address family",
+                        remedy: "use IPv4 with IPv4, IPv6 with IPv6")
                 } else if via?.isMonitor == true
                     || Port.monitorAddresses.contains(where: { $0.network.contains(gateway) })
                 {

@@ -22,7 +22,9 @@ extension Topology {
             let all = tunnels(from: host, to: other)
             guard let clear = all.first(where: { $0.zone.name == zone }) else { continue }
             if clear.local.isPublicIPv4 || clear.remote.isPublicIPv4 { return "use public addresses" }
-            if all.contains(where: \.zone.encrypts) { found = "carry part of the traffic between hosts that also share an encrypted zone" }
+            if all.contains(where: \.zone.encrypts) {
+                found = "carry part of the traffic between hosts that also share an encrypted zone"
+            }
         }
         return found
     }

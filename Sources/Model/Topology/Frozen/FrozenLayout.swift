@@ -53,7 +53,9 @@ extension Bridge: FrozenLayout {
         if format > 3 { bridge.advertised = try reader.advertised() }
         if format > 4 {
             let flags = try reader.list { reader throws(MalformedBytes) in try reader.flag() }
-            guard flags.count == bridge.dhcp.count else { throw MalformedBytes("a bridge with an inconsistent number of DHCP subnets") }
+            guard flags.count == bridge.dhcp.count else {
+                throw MalformedBytes("a bridge with an inconsistent number of DHCP subnets")
+            }
             for (place, flag) in flags.enumerated() { bridge.dhcp[place].isStateless = flag }
             bridge.names = try reader.flag() ? try reader.names(format: format) : nil
         }

@@ -151,22 +151,34 @@ extension BGPPeer: Record {
     package static let blank = BGPPeer(.blank, system: 0)
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("address", \.address, .address, "Peer address. Must be in a subnet of the port, unless the peer is multihop").required().identifyingItem(),
+        Field(
+            "address", \.address, .address, "Peer address. Must be in a subnet of the port, unless the peer is multihop"
+        ).required().identifyingItem(),
         Field("as", \.system, .system, "AS number of the peer").required(),
         Field("far", \.isFar, .flag, "Multihop: the peer is not directly connected"),
-        Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5 password").secret(
-            "hidden"),
+        Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5 password")
+            .secret(
+                "hidden"),
         Field("hold", \.hold, .seconds(holdTimes), "Hold time in seconds"),
-        Field("bfd", \.liveness, bfd, "BFD interval (10 to 60000 ms, at least 50 with `frr`) and multiplier (2 to 50). Not for multihop"),
+        Field(
+            "bfd", \.liveness, bfd,
+            "BFD interval (10 to 60000 ms, at least 50 with `frr`) and multiplier (2 to 50). Not for multihop"),
         Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a routing daemon restarts"),
         Field("accept", \.accepted, matches, "Import filter: prefixes to accept from the peer").usually("all"),
         Field("refuse", \.refused, matches, "Import filter: prefixes to always reject"),
         Field("tell", \.told, matches, "Export filter: prefixes to advertise to the peer").usually("all"),
-        Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Accepts only default routes from the peer").excludes("accept"),
-        Field("limit", \.limit, .optional(.number(limits)), "Prefix limit: the session closes if the peer sends more routes"),
-        Field("preference", \.preference, .number(preferences), "`LOCAL_PREF` of routes from the peer; the highest is preferred"),
+        Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Accepts only default routes from the peer").excludes(
+            "accept"),
+        Field(
+            "limit", \.limit, .optional(.number(limits)),
+            "Prefix limit: the session closes if the peer sends more routes"),
+        Field(
+            "preference", \.preference, .number(preferences),
+            "`LOCAL_PREF` of routes from the peer; the highest is preferred"),
         Field("prepend", \.prepend, .number(prependCounts), "Number of times to prepend the local AS to the AS path"),
-        Field("metric", \.metric, .optional(.number(0...UInt32.max)), "`MULTI_EXIT_DISC` (MED) of routes advertised to the peer"),
+        Field(
+            "metric", \.metric, .optional(.number(0...UInt32.max)),
+            "`MULTI_EXIT_DISC` (MED) of routes advertised to the peer"),
         Field("communities", \.communities, .list(community), "BGP communities to attach to advertised routes"),
     ]
 

@@ -82,9 +82,12 @@ extension BGPSpeaker: Record {
         Field("near", \.prefersNear, .flag, "Hosts prefer their local uplinks over equal-cost remote uplinks"),
         Field(
             "patience", \.patience, .milliseconds(patienceTimes),
-            "Milliseconds that a gateway keeps advertising routes after it loses all tunnels"),
+            "Milliseconds that a gateway keeps advertising routes after it loses all tunnels, if another gateway can take over"
+        ),
         Field(
-            "leaderless", \.leaderless, .milliseconds(patienceTimes), "Milliseconds that a gateway keeps advertising routes without a Raft leader"),
+            "leaderless", \.leaderless, .milliseconds(patienceTimes),
+            "Milliseconds that a gateway keeps advertising routes without a Raft leader, if another gateway can take over"
+        ),
     ]
 
     private static let identifiers = Form<IPv4Address>.described("an IPv4 address") {

@@ -76,7 +76,9 @@ extension Topology {
         }
         for other in evpnPorts(of: host) where other.path < port.path && other.vxlan?.identifier == end.identifier {
             if other.vxlan?.port == end.port { continue }
-            problem("has the same vni \(end.identifier) on host \(host) as \(other.path)", "use another vni, even if the UDP ports differ")
+            problem(
+                "has the same vni \(end.identifier) on host \(host) as \(other.path)",
+                "use another vni, even if the UDP ports differ")
         }
         guard port.kind == .router else { return }
         let near =

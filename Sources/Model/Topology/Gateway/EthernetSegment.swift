@@ -46,10 +46,13 @@ extension Topology {
                 "set segment only on ports that are bound to an interface")
         }
         if !port.addresses.isEmpty {
-            problem("is in segment \(segment.name) and has addresses", "remove the addresses: L2 gateway ports have none")
+            problem(
+                "is in segment \(segment.name) and has addresses", "remove the addresses: L2 gateway ports have none")
         }
         if ports.served.isService(port.path) || !port.services.isEmpty {
-            problem("is in segment \(segment.name) and is part of a service chain", "use workload ports for service chaining")
+            problem(
+                "is in segment \(segment.name) and is part of a service chain",
+                "use workload ports for service chaining")
         }
         // Report the conflict once, at the later port.
         if let other = members(ofSegmentAt: port.path).first(where: {

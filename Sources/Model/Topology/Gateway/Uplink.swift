@@ -94,7 +94,9 @@ extension Topology {
                 "has peers, but is not bound to an interface", "bind it, as in host: h1, interface: eth1")
         }
         if uplink.peers.count > Uplink.mostPeers {
-            problem("has \(uplink.peers.count) peers, but the limit is \(Uplink.mostPeers)", "spread them over several uplinks")
+            problem(
+                "has \(uplink.peers.count) peers, but the limit is \(Uplink.mostPeers)",
+                "spread them over several uplinks")
         }
         if let snippet = uplink.snippet, snippet.utf8.count > Uplink.longestSnippet {
             problem("has a snippet of \(snippet.utf8.count) bytes", "use \(Uplink.longestSnippet) at most")
@@ -114,7 +116,9 @@ extension Topology {
         if near.contains(where: { $0.address == peer.address }) {
             problem("is the port's own address", "use the address of the upstream router", peer)
         } else if near.isEmpty, peer.address.v6?.isLinkLocal != true {
-            problem("is in an address family for which the port has no address", "give the port an address in that family", peer)
+            problem(
+                "is in an address family for which the port has no address", "give the port an address in that family",
+                peer)
         } else if !peer.isFar, peer.address.v6?.isLinkLocal != true,
             !near.contains(where: { $0.network.contains(peer.address) })
         {

@@ -32,7 +32,8 @@ extension VXLANEnd: Record {
         Field("vteps", \.remotes, .list(.ipv4), "Addresses of the remote VTEPs; 256 at most"),
         Field("as", \.speaker, .optional(speakers), "EVPN: this host's AS, in place of `vteps`"),
         Field(
-            "peers", .list(.string.showing("ADDRESS, or ADDRESS as AS")), "EVPN: BGP peers (routers or switches); 64 at most",
+            "peers", .list(.string.showing("ADDRESS, or ADDRESS as AS")),
+            "EVPN: BGP peers (routers or switches); 64 at most",
             get: \.peers
         ).needs("as"),
         Field("local", \.local, .optional(.ipv4), "Address of the local VTEP").usually("the host's tunnel address"),
@@ -47,7 +48,8 @@ extension VXLANEnd: Record {
         for text in given["peers"]?.items.compactMap(\.text) ?? [] {
             guard let peer = speaker?.peer(reading: text) else {
                 throw Mistake(
-                    "peers has the invalid entry \(text)", "use IPv4 addresses, with the AS if it differs: 192.0.2.4 as 65004",
+                    "peers has the invalid entry \(text)",
+                    "use IPv4 addresses, with the AS if it differs: 192.0.2.4 as 65004",
                     at: "peers")
             }
             if speaker?.peers.contains(where: { $0.address == peer.address }) == true {
@@ -128,7 +130,8 @@ extension Topology {
             guard let theirs = ports[other]?.vxlan else { continue }
             if theirs.identifier == end.identifier, theirs.port == end.port {
                 problem(
-                    "has the same vni \(end.identifier) on host \(host) as \(other)", "use another vni, or merge the two ports")
+                    "has the same vni \(end.identifier) on host \(host) as \(other)",
+                    "use another vni, or merge the two ports")
             }
         }
     }

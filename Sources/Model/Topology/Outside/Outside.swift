@@ -27,7 +27,8 @@ package struct Reach: Record {
     package static let fields: [Field] = [
         Field("to", \.network, .addressOrNetwork, "Destination address or network").required(),
         Field("protocol", \.transport, .optional(.choice), "IP protocol").usually("all"),
-        Field("port", \.ports, .set(.hostPorts).nonEmpty, "Destination ports to allow").needs("protocol").usually("all"),
+        Field("port", \.ports, .set(.hostPorts).nonEmpty, "Destination ports to allow").needs("protocol").usually(
+            "all"),
     ]
 
     /// Whether it lies within 169.254.0.0/16, which routers otherwise don't forward.
@@ -67,7 +68,10 @@ package struct Publication: Record {
         Field("to", \.machine, .optional(.workload), "Workload port to forward to").excludes("pool").mentioning(.path),
         Field("pool", \.pool, .optional(.name), "Load balancer pool to forward to, instead of `to`").mentioning(
             .name(kinds: ["pool"])),
-        Field("target", \.target, .optional(.number(1...65_535)), "Destination port, or the first port of the destination range").usually("`port`"),
+        Field(
+            "target", \.target, .optional(.number(1...65_535)),
+            "Destination port, or the first port of the destination range"
+        ).usually("`port`"),
         Field("hosts", \.hosts, .set(.name).nonEmpty, "Hosts to publish on").usually("all"),
         Field("address", \.address, .optional(.address), "Host address to publish on").usually("all"),
     ]

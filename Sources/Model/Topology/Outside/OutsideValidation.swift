@@ -29,7 +29,8 @@ extension Topology {
         for (number, reach) in zip(1..., router.reach)
         where reach.transport == .udp && reach.ports.contains(PortRange(VXLAN.port, VXLAN.port)) {
             found.add(
-                "\(router.path) reach \(number)", "udp port \(VXLAN.port) is reserved for the hosts' tunnels, and stays closed",
+                "\(router.path) reach \(number)",
+                "udp port \(VXLAN.port) is reserved for the hosts' tunnels, and stays closed",
                 remedy: "leave it out")
         }
         for place in router.publications.indices { checkPublication(place, of: router, among: all, &found) }

@@ -13,12 +13,16 @@ extension Condition: Record, CustomStringConvertible {
         both("inPortGroup", \.inPortGroup, .name, "Port group or security group of `inPort`", portGroup),
         both("outPortGroup", \.outPortGroup, .name, "Port group or security group of `outPort`", portGroup),
         both(
-            "ingressPortGroup", \.ingressPortGroup, .name, "Group of the port where the packet entered the virtual network",
+            "ingressPortGroup", \.ingressPortGroup, .name,
+            "Group of the port where the packet entered the virtual network",
             portGroup),
         both("traversed", \.traversed, .name, "Bridge or router that the packet passed through", .path),
         [
-            Field("sender", \.sender, .optional(.choice), "Where the packet entered the virtual network, relative to `outPort`")
-                .since(14)
+            Field(
+                "sender", \.sender, .optional(.choice),
+                "Where the packet entered the virtual network, relative to `outPort`"
+            )
+            .since(14)
         ],
         both("etherType", \.etherType, etherTypes, "EtherType after any VLAN tags"),
         both("sourceMac", \.sourceMAC, macs, "Source MAC"),
@@ -30,11 +34,19 @@ extension Condition: Record, CustomStringConvertible {
         both("sourceGroup", \.sourceGroup, .name, "Address group of the source", addressGroup),
         both("destinationGroup", \.destinationGroup, .name, "Address group of the destination", addressGroup),
         both("dscp", \.dscp, .number(0...63), "DSCP"),
-        [Field("fragment", \.fragment, .optional(.choice), "IP fragment type. `header` matches unfragmented packets and first fragments")],
+        [
+            Field(
+                "fragment", \.fragment, .optional(.choice),
+                "IP fragment type. `header` matches unfragmented packets and first fragments")
+        ],
         both("sourcePort", \.sourcePorts, .set(.portRange).nonEmpty, "Source port. Requires protocol tcp, udp or sctp"),
-        both("destinationPort", \.destinationPorts, .set(.portRange).nonEmpty, "Destination port. Requires protocol tcp, udp or sctp"),
+        both(
+            "destinationPort", \.destinationPorts, .set(.portRange).nonEmpty,
+            "Destination port. Requires protocol tcp, udp or sctp"),
         both("icmp", \.icmp, .icmp, "ICMP type and code. Requires protocol icmp or icmpv6"),
-        both("tcpFlags", \.tcpFlags, flags, "TCP flags: fin, syn, rst, psh, ack, urg, ece, cwr, ns. Requires protocol tcp"),
+        both(
+            "tcpFlags", \.tcpFlags, flags,
+            "TCP flags: fin, syn, rst, psh, ack, urg, ece, cwr, ns. Requires protocol tcp"),
         [Field("state", \.states, .optional(stateList), "State of the connection")],
         [Field("direction", \.direction, .optional(.choice), "Direction within the connection")],
         [Field("inverted", \.isInverted, .flag, "Inverts the condition as a whole")],

@@ -75,7 +75,10 @@ extension Expectations: TenantObject {
             .list(claim),
             "Reachability expectations that the topology must meet; \(most) at most"
         ).always().itemized { $0.claims }.mentioning(.expectation),
-        Field("byTenant", \.isByTenant, .flag, "Whether the expectations were set with the tenant's own access key; ignored in requests").only(in: .api)
+        Field(
+            "byTenant", \.isByTenant, .flag,
+            "Whether the expectations were set with the tenant's own access key; ignored in requests"
+        ).only(in: .api)
             .always(in: .api)
             .unplanned(),
     ]
@@ -103,7 +106,8 @@ extension Expectations: TenantObject {
         }
         if claims.count > Self.most {
             found.add(
-                key, "has \(claims.count) expectations", remedy: "use groups or bridges to reduce them to \(Self.most) at most")
+                key, "has \(claims.count) expectations",
+                remedy: "use groups or bridges to reduce them to \(Self.most) at most")
         }
         for case let claim? in claims.map({ Claim($0, in: path.tenant) })
         where [claim.from, claim.to].contains(where: { $0.tenant ?? path.tenant != path.tenant }) {

@@ -42,9 +42,10 @@ extension AddressGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("addresses", \.members, .set(.addressOrNetwork), "Addresses and networks in the group; 65,536 at most").always().itemized {
-            $0.members.sorted().map(\.description)
-        }
+        Field("addresses", \.members, .set(.addressOrNetwork), "Addresses and networks in the group; 65,536 at most")
+            .always().itemized {
+                $0.members.sorted().map(\.description)
+            }
     ]
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }

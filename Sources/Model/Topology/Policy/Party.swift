@@ -94,6 +94,7 @@ extension Topology {
         let some = found.map(\.name).sorted().prefix(4).joined(separator: " or ")
         throw NameProblem(
             isAmbiguous: true,
-            problem: Problem(name, "is ambiguous and matches \(found.count) names", remedy: "use a longer name, such as \(some)"))
+            problem: Problem(
+                name, "is ambiguous and matches \(found.count) names", remedy: "use a longer name, such as \(some)"))
     }
 }

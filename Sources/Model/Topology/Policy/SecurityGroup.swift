@@ -138,10 +138,15 @@ extension SecurityGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "in"), Column(counting: "out", empty: "everything")]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("in", \.inward, rules, "Rules that allow inbound traffic to the group's workloads; 512 at most").always(in: .api)
-            .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
-        Field("out", \.outward, rules.protecting(unless: "out: []"), "Rules that allow outbound traffic from the group's workloads; 512 at most")
-            .usually("all").labeled("out rule").planned { $0.outward.map { ("out \($0.id)", $0.description) } },
+        Field("in", \.inward, rules, "Rules that allow inbound traffic to the group's workloads; 512 at most").always(
+            in: .api
+        )
+        .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
+        Field(
+            "out", \.outward, rules.protecting(unless: "out: []"),
+            "Rules that allow outbound traffic from the group's workloads; 512 at most"
+        )
+        .usually("all").labeled("out rule").planned { $0.outward.map { ("out \($0.id)", $0.description) } },
     ]
 
     private static let rules = Form<[SecurityRule]>.records(.record().protecting(unless: "- {}"))

@@ -126,7 +126,9 @@ extension Topology {
                 problem("appears twice", "map each floating IP to one workload")
             }
             if floating.address.family != floating.target.family {
-                problem("maps to \(floating.target), which is in a different address family", "use IPv4 with IPv4, IPv6 with IPv6")
+                problem(
+                    "maps to \(floating.target), which is in a different address family",
+                    "use IPv4 with IPv4, IPv6 with IPv6")
             }
             for address in [floating.address, floating.target] where !isHost(address) {
                 problem("\(address) isn't a valid host address", "use a unicast address")
@@ -149,7 +151,9 @@ extension Topology {
             let seen = FloatingAddress(
                 floating.target, target: floating.target, port: floating.port ?? near?.path.name)
             if !targets.insert(seen).inserted {
-                problem("\(floating.target) already has a floating IP on that port", "give each workload one floating IP per router port")
+                problem(
+                    "\(floating.target) already has a floating IP on that port",
+                    "give each workload one floating IP per router port")
             }
         }
         checkSourceTargets(of: router, &found)

@@ -32,7 +32,8 @@ extension AdvertisedPrefix: Record {
     package static let blank = AdvertisedPrefix(.all(.ipv6))
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("prefix", \.prefix, .network, "IPv6 prefix to advertise, /16 to /126. SLAAC requires a /64").identifyingItem()
+        Field("prefix", \.prefix, .network, "IPv6 prefix to advertise, /16 to /126. SLAAC requires a /64")
+            .identifyingItem()
             .usually(
                 "the bridge's IPv6 subnet"),
         Field("router", \.isRouted, .flag, "Advertises the bridge's router as the default gateway"),
@@ -66,7 +67,8 @@ extension Topology {
     func checkAdvertised(of bridge: Bridge, _ found: inout [Problem]) {
         if bridge.advertised.count > AdvertisedPrefix.perBridge {
             found.add(
-                bridge.path, "advertises \(bridge.advertised.count) networks, but the limit is \(AdvertisedPrefix.perBridge)",
+                bridge.path,
+                "advertises \(bridge.advertised.count) networks, but the limit is \(AdvertisedPrefix.perBridge)",
                 remedy: "add another bridge")
         }
         let overlaps = PrefixIndex(bridge.advertised.map(\.prefix)).firstOverlaps

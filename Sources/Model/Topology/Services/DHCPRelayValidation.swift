@@ -22,7 +22,8 @@ extension Topology {
                 problem("dhcpRelay lists \(server) twice", "list each server once")
             } else if !server.isRoutableUnicast {
                 problem(
-                    "dhcpRelay \(server) can't be routed", "use the server's unicast address, not a multicast or link-local address"
+                    "dhcpRelay \(server) can't be routed",
+                    "use the server's unicast address, not a multicast or link-local address"
                 )
             } else if port.addresses.contains(where: { $0.network.contains(server) }) {
                 problem(

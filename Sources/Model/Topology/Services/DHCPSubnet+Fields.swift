@@ -9,7 +9,8 @@ extension DHCPSubnet: Record {
         Field("subnet", \.subnet, .network, "Subnet to serve").usually("the bridge's subnet").identifyingItem(),
         Field("range", \.ranges, .list(range), "Addresses to lease; 65,536 at most, an IPv6 range within one /64"),
         Field("hosts", \.hosts, .list(host), "Static leases; 1024 at most"),
-        Field("server", \.server, .optional(.address), "IPv4: source address of DHCP replies").usually("the router, or else the first address"),
+        Field("server", \.server, .optional(.address), "IPv4: source address of DHCP replies").usually(
+            "the router, or else the first address"),
         Field("router", \.router, .optional(.address), "IPv4: default gateway").usually("the router on the bridge"),
         Field("dns", \.nameServers, .list(.address), "Name servers; 16 at most").usually("the bridge's `dns`"),
         Field("domain", \.domain, .optional(.domain), "Domain of the workloads").usually("the bridge's `dns`"),

@@ -49,14 +49,18 @@ extension Topology {
         func checkOwn(_ address: IPAddress, _ what: String) {
             if family == .ipv6 {
                 if !subnet.subnet.contains(address) || address == subnet.subnet.address {
-                    problem("\(what) \(address) is not a usable address in the subnet", "use an address in the subnet other than the first")
+                    problem(
+                        "\(what) \(address) is not a usable address in the subnet",
+                        "use an address in the subnet other than the first")
                 }
                 return
             }
             let bits = address.high >> 32 & ~(~UInt64(0) << UInt64(32 - subnet.subnet.length))
             let isEnd = bits == 0 || bits == ~(~UInt64(0) << UInt64(32 - subnet.subnet.length))
             if address.family != .ipv4 || !subnet.subnet.contains(address) || isEnd {
-                problem("\(what) \(address) is not a usable address in the subnet", "use one between the network and broadcast addresses")
+                problem(
+                    "\(what) \(address) is not a usable address in the subnet",
+                    "use one between the network and broadcast addresses")
             }
         }
         if let server = subnet.server { checkOwn(server, "server") }
@@ -76,7 +80,9 @@ extension Topology {
             total += range.count
         }
         if total > DHCPSubnet.addressesPerSubnet {
-            problem("has \(total) addresses to lease, but the limit is \(DHCPSubnet.addressesPerSubnet)", "narrow its ranges")
+            problem(
+                "has \(total) addresses to lease, but the limit is \(DHCPSubnet.addressesPerSubnet)",
+                "narrow its ranges")
         }
         if subnet.hosts.count > DHCPSubnet.hostsPerSubnet {
             problem(
@@ -92,7 +98,9 @@ extension Topology {
                 problem("address \(host.address) is assigned to two hosts", "give each host a unique address")
             }
             if [subnet.router, subnet.server].contains(host.address) {
-                problem("host \(host.mac) has \(host.address), which is the router or server address", "give it another address")
+                problem(
+                    "host \(host.mac) has \(host.address), which is the router or server address",
+                    "give it another address")
             }
             if host.mac.isGroup || host.mac == .zero {
                 problem("MAC \(host.mac) is not a valid unicast address", "correct it")

@@ -103,21 +103,36 @@ extension Mirror: TenantObject, OwnableObject {
         Field("enabled", \.isEnabled, .flag, "A disabled mirror copies nothing").always(in: .api),
         Field("from", \.sources, .set(source), "Ports and devices to copy from; 256 at most").required().mentioning(
             .path),
-        Field("direction", \.direction, .choice, "For source ports: mirror packets that enter the device, leave it, or both").always(),
+        Field(
+            "direction", \.direction, .choice,
+            "For source ports: mirror packets that enter the device, leave it, or both"
+        ).always(),
         Field("to", \.target, targets, "Destination of the mirrored packets").required().mentioning(.path),
-        Field("length", \.length, .optional(.number(lengths)), "Truncates each frame to this many bytes. Userspace datapath only; not for `ipfix`")
-            .usually("all"),
-        Field("limit", \.limit, .optional(.limit).or("0", nil), "Rate limit for mirrored traffic per host; 0 means unlimited")
-            .planned { [("limit", $0.limit?.text ?? "")] },
-        Field("sample", \.sample, .optional(.number(samples)), "Sampling rate: mirrors one in this many packets").usually("1; 100 with `ipfix`"),
+        Field(
+            "length", \.length, .optional(.number(lengths)),
+            "Truncates each frame to this many bytes. Userspace datapath only; not for `ipfix`"
+        )
+        .usually("all"),
+        Field(
+            "limit", \.limit, .optional(.limit).or("0", nil),
+            "Rate limit for mirrored traffic per host; 0 means unlimited"
+        )
+        .planned { [("limit", $0.limit?.text ?? "")] },
+        Field("sample", \.sample, .optional(.number(samples)), "Sampling rate: mirrors one in this many packets")
+            .usually("1; 100 with `ipfix`"),
         Field("idle", \.times.idle, .seconds(RecordTimes.range), "`ipfix`: seconds until an idle flow is exported")
             .written { $1 == .api ? $0.target.isRecord : $0.times.idle != RecordTimes().idle },
-        Field("active", \.times.active, .seconds(RecordTimes.range), "`ipfix`: seconds until an active flow is exported")
-            .written { $1 == .api ? $0.target.isRecord : $0.times.active != RecordTimes().active },
-        Field("match", \.conditions, .records(), "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed")
-            .usually("all packets").planned {
-                zip(1..., $0.conditions).map { ("match \($0)", $1.value(.manifest).words()) }
-            },
+        Field(
+            "active", \.times.active, .seconds(RecordTimes.range), "`ipfix`: seconds until an active flow is exported"
+        )
+        .written { $1 == .api ? $0.target.isRecord : $0.times.active != RecordTimes().active },
+        Field(
+            "match", \.conditions, .records(),
+            "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed"
+        )
+        .usually("all packets").planned {
+            zip(1..., $0.conditions).map { ("match \($0)", $1.value(.manifest).words()) }
+        },
     ]
 
     private static let source = Form<String>.checked("a device, or device/port") { isValidName($0) || isLocalPort($0) }
@@ -211,7 +226,8 @@ extension Topology {
         if mirror.sources.isEmpty { problem("copies nothing", "set from: [bridge/port]") }
         if mirror.sources.count > Mirror.mostSources {
             problem(
-                "has \(mirror.sources.count) sources, but the limit is \(Mirror.mostSources)", "mirror whole devices, or create several mirrors")
+                "has \(mirror.sources.count) sources, but the limit is \(Mirror.mostSources)",
+                "mirror whole devices, or create several mirrors")
         }
         if mirrors.count(of: mirror.path.tenant) > Mirror.perTenant {
             problem("exceeds the limit of \(Mirror.perTenant) mirrors per tenant", "delete unused mirrors")

@@ -30,11 +30,15 @@ extension NameService: Record {
     package static let blank = NameService(domain: "")
     package static let spelling = Spelling.lists
     package static let fields: [Field] = [
-        Field("domain", \.domain, .domain, "Domain suffix of workload names, up to 128 characters").usually("`TENANT.internal`"),
-        Field("forward", \.resolvers, .list(.address), "Upstream DNS servers for all other names; 4 at most").changed(by: .operatorsSet)
-            .usually("with host egress, the host's resolvers"),
-        Field("server", \.servers, .list(.address), "Addresses of the built-in DNS server, one per subnet; 4 at most").usually(
-            "the router's addresses"),
+        Field("domain", \.domain, .domain, "Domain suffix of workload names, up to 128 characters").usually(
+            "`TENANT.internal`"),
+        Field("forward", \.resolvers, .list(.address), "Upstream DNS servers for all other names; 4 at most").changed(
+            by: .operatorsSet
+        )
+        .usually("with host egress, the host's resolvers"),
+        Field("server", \.servers, .list(.address), "Addresses of the built-in DNS server, one per subnet; 4 at most")
+            .usually(
+                "the router's addresses"),
         Field("ttl", \.lifetime, .seconds(lifetimes), "TTL of DNS records, in seconds"),
     ]
 
@@ -47,10 +51,13 @@ extension Topology {
     func check(_ service: NameService, of bridge: Bridge, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String) { found.add("\(bridge.path) dns", reason, remedy: remedy) }
         if DHCPSubnet.domain(service.domain) == nil || service.domain.utf8.count > 128 {
-            problem("domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 characters")
+            problem(
+                "domain \"\(service.domain)\" isn't valid", "write one such as acme.internal, of up to 128 characters")
         }
         if service.resolvers.count > NameService.entries {
-            problem("forwards to \(service.resolvers.count) servers, but the limit is \(NameService.entries)", "remove some")
+            problem(
+                "forwards to \(service.resolvers.count) servers, but the limit is \(NameService.entries)", "remove some"
+            )
         }
         if let other = service.resolvers.first(where: { !isHost($0) }) {
             problem("forwards to \(other)", "use the unicast address of a DNS server")
@@ -61,14 +68,17 @@ extension Topology {
         let networks = bridge.subnets + bridge.dhcp.map(\.subnet)
         if service.servers.count > NameService.entries {
             problem(
-                "has \(service.servers.count) server addresses, but the limit is \(NameService.entries)", "use one address per subnet"
+                "has \(service.servers.count) server addresses, but the limit is \(NameService.entries)",
+                "use one address per subnet"
             )
         }
         for (place, server) in service.servers.enumerated() {
             guard isHost(server), let network = networks.first(where: { $0.contains(server) }),
                 server != network.address
             else {
-                problem("server \(server) is not a usable address in the bridge's subnets", "use a free address in one of them")
+                problem(
+                    "server \(server) is not a usable address in the bridge's subnets",
+                    "use a free address in one of them")
                 continue
             }
             if let other = service.servers[..<place].first(where: { network.contains($0) }) {

@@ -55,8 +55,12 @@ extension PortQuality: Record {
         burst("egress", \.egress),
         Field("ingress", \.ingress, .optional(.limit), "Rate limit for traffic that the workload receives"),
         burst("ingress", \.ingress),
-        Field("guarantee", \.guarantee, .optional(.rate), "Guaranteed minimum bandwidth from the workload to other hosts"),
-        Field("dscp", \.dscp, .optional(.number(0...63)), "DSCP value set on the workload's packets and their tunnel headers").usually(
+        Field(
+            "guarantee", \.guarantee, .optional(.rate), "Guaranteed minimum bandwidth from the workload to other hosts"),
+        Field(
+            "dscp", \.dscp, .optional(.number(0...63)),
+            "DSCP value set on the workload's packets and their tunnel headers"
+        ).usually(
             "unchanged; 0 in tunnel headers"),
     ]
 

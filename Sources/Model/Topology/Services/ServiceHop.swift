@@ -52,14 +52,20 @@ extension ServiceHop: Record {
             "Port of the service function, or two ports: the workload side, then the network side",
             get: \.ports, set: { ($0.near, $0.far) = ($1.first ?? $0.near, $1.last ?? $0.far) }
         ).required().mentioning(.path),
-        Field("vlan", \.vlan, .number(1...4094), "VLAN tag of frames sent to and from the service function").usually(""),
-        Field("direction", \.direction, .choice, "`in`: traffic that the workload sends. `out`: traffic that it receives").always(in: .api),
+        Field("vlan", \.vlan, .number(1...4094), "VLAN tag of frames sent to and from the service function").usually(
+            ""),
+        Field(
+            "direction", \.direction, .choice, "`in`: traffic that the workload sends. `out`: traffic that it receives"
+        ).always(in: .api),
         Field(
             "fail", \.isOpen, .words([("open", true), ("closed", false)]),
             "While the service function is down, packets bypass it (`open`) or are dropped (`closed`)"
         ).always(in: .api),
-        Field("match", \.conditions, .records(), "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed")
-            .usually("all packets"),
+        Field(
+            "match", \.conditions, .records(),
+            "Conditions, of which a packet must match one; 64 at most. `state` and `direction` are not allowed"
+        )
+        .usually("all packets"),
     ]
 
     package mutating func finish(_ given: Value, _ scope: Scope) throws(Mistake) {
@@ -89,15 +95,19 @@ extension Topology {
         if case .peer = port.attachment { problem("aren't supported on a link", "set them on a workload port") }
         if case .trunk = port.vlan {
             problem(
-                "aren't supported on a trunk", "use a separate port for each VLAN, or redirect traffic inside the workload")
+                "aren't supported on a trunk",
+                "use a separate port for each VLAN, or redirect traffic inside the workload")
         }
         if port.services.count > ServiceHop.mostPerPort {
-            problem("have \(port.services.count) entries, but the limit is \(ServiceHop.mostPerPort)", "combine some of the services")
+            problem(
+                "have \(port.services.count) entries, but the limit is \(ServiceHop.mostPerPort)",
+                "combine some of the services")
         }
         for (place, hop) in port.services.enumerated() {
             if port.services[..<place].contains(where: { $0.isSameService(as: hop) }) {
                 problem(
-                    "goes through the same ports as an earlier entry", "give it a different vlan, or merge the two entries", place
+                    "goes through the same ports as an earlier entry",
+                    "give it a different vlan, or merge the two entries", place
                 )
             }
             if hop.vlan > 4094 { problem("has vlan \(hop.vlan)", "use 1 to 4094", place) }

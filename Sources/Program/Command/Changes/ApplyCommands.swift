@@ -13,10 +13,14 @@ struct ManifestOptions: ParsableArguments {
     var paths: [String] = []
     @Option(
         name: [.customShort("f"), .customLong("file")],
-        help: .init("A manifest file or directory, as an alternative to the argument; may be repeated.", valueName: "file"), completion: .file())
+        help: .init(
+            "A manifest file or directory, as an alternative to the argument; may be repeated.", valueName: "file"),
+        completion: .file())
     var files: [String] = []
-    @Flag(help: "Merge the manifest into the existing objects and their lists, without removing anything.") var merge = false
-    @Flag(help: "Keep objects that the manifest omits. Unlike with --merge, objects in the manifest are replaced.") var keep =
+    @Flag(help: "Merge the manifest into the existing objects and their lists, without removing anything.") var merge =
+        false
+    @Flag(help: "Keep objects that the manifest omits. Unlike with --merge, objects in the manifest are replaced.")
+    var keep =
         false
     @Flag(help: "Allow deleting ports that are in use, even in a protected tenant.") var allowDisconnect = false
 

@@ -70,8 +70,8 @@ struct CreateCommand: ReportingCommand {
             \(ExitStatus.help)
             """)
     @OptionGroup var object: ObjectArguments
-    @Argument(help: .init("The object's settings.", valueName: "key=value"), completion: .keys(ofLists: false)) var fields:
-        [String] = []
+    @Argument(help: .init("The object's settings.", valueName: "key=value"), completion: .keys(ofLists: false))
+    var fields: [String] = []
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions
 
@@ -122,7 +122,8 @@ struct AddCommand: ReportingCommand {
             """)
     @OptionGroup var object: ObjectArguments
     @Argument(
-        help: .init("The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
+        help: .init(
+            "The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
         completion: .keys(ofLists: true)) var words: [String]
     @Option(help: .init("Insert before the item with this ID or position. Default: append.", valueName: "id"))
     var before: String?
@@ -151,7 +152,8 @@ struct RemoveCommand: ReportingCommand {
             """)
     @OptionGroup var object: ObjectArguments
     @Argument(
-        help: .init("The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
+        help: .init(
+            "The name of the list, followed by values or by one item's KEY=VALUE pairs.", valueName: "list item"),
         completion: .keys(ofLists: true)) var words: [String]
     @OptionGroup var change: ChangeOptions
     @OptionGroup var client: ClientOptions

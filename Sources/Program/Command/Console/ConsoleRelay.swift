@@ -21,7 +21,9 @@ final class ConsoleRelay: Responder, RequestGate {
     init(_ nodes: [APIClient]) { self.nodes = nodes }
 
     func makeGate(for client: HTTPClient) -> any RequestGate { self }
-    func reply(to fault: RequestFault) -> Reply { .error(.badRequest("the request isn't HTTP/1.1, or its headers are too large")) }
+    func reply(to fault: RequestFault) -> Reply {
+        .error(.badRequest("the request isn't HTTP/1.1, or its headers are too large"))
+    }
     func handshakeFailed(_ client: HTTPClient, _ error: TLSError) {}
 
     func admit(_ head: HTTPRequestHead) -> Admission {

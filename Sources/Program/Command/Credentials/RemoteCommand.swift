@@ -30,7 +30,8 @@ struct RemoteCommand: AsyncParsableCommand {
                     selvage remote add ci --server 192.0.2.1,192.0.2.2 --ca authorities.pem --access-key ci.key
                 """)
         @Argument(help: "A name for the remote.") var name: String
-        @Argument(help: "The token from selvage cluster keys create --token, or - for standard input.") var token: String?
+        @Argument(help: "The token from selvage cluster keys create --token, or - for standard input.") var token:
+            String?
         @Flag(help: "Replace an existing remote with the same name.") var replace = false
         @OptionGroup var output: OutputOptions
         @OptionGroup var client: ClientOptions
@@ -114,7 +115,8 @@ struct RemoteCommand: AsyncParsableCommand {
 
     struct Remove: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "remove", abstract: "Remove a remote. Its access key stays valid until you run selvage cluster keys delete.",
+            commandName: "remove",
+            abstract: "Remove a remote. Its access key stays valid until you run selvage cluster keys delete.",
             discussion: "    selvage remote remove prod")
         @Argument(help: "The remote to remove.") var name: String
         @OptionGroup var output: OutputOptions

@@ -18,7 +18,8 @@ struct HistoryCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "Show only changes to objects of this kind.", completion: .objectKinds) var kind: String?
-    @Argument(help: "Show only changes to this object, specified by its name or a suffix.", completion: .objectNames) var name: String?
+    @Argument(help: "Show only changes to this object, specified by its name or a suffix.", completion: .objectNames)
+    var name: String?
     @Option(help: "Show only this tenant's objects.") var tenant: String?
     @Flag(help: "Include automatic changes made by nodes and plugins.") var all = false
     @Option(help: "The maximum number of changes to show.") var limit = 20
@@ -68,8 +69,8 @@ struct UndoCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var forcing: ForceOption
-    @Argument(help: "The revision to undo, from selvage history. Default: your latest change that hasn't been undone.") var revision:
-        UInt64?
+    @Argument(help: "The revision to undo, from selvage history. Default: your latest change that hasn't been undone.")
+    var revision: UInt64?
     @Flag(help: "Show the changes without applying them.") var dryRun = false
     @OptionGroup var client: ClientOptions
 

@@ -15,7 +15,8 @@ extension StateCommand {
         )
         @OptionGroup var output: OutputOptions
         @Argument(help: "The connection as shown by selvage state list, in quotes.") var connection: String
-        @Option(help: "The connection's tenant, if there are several tenants.", completion: .tenants) var tenant: String?
+        @Option(help: "The connection's tenant, if there are several tenants.", completion: .tenants) var tenant:
+            String?
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {

@@ -27,11 +27,11 @@ package struct CertificateRenewal: Sendable {
 
     /// The reason to renew, as the log names it.
     package enum Reason: String, Sendable {
-        case authority = "another authority signs"
-        case address = "the node has other addresses or names"
-        case ending = "the old one was due"
+        case authority = "the CA was rotated"
+        case address = "the node's addresses or names changed"
+        case ending = "the old certificate was due for renewal"
         /// Older versions date certificates by the signer's clock.
-        case early = "the old one began in the future"
+        case early = "the old certificate was not valid yet"
     }
 
     /// The node's next action.

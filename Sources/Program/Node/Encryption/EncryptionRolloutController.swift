@@ -61,7 +61,8 @@ struct EncryptionRolloutController: NodeService, Reconciler {
     private static func alarm(_ zone: TunnelZone, host: String, reason: String) -> Alarm {
         let subject = "switching encryption \(zone.encrypts ? "on" : "off") in the zone \(zone.name)"
         let risk =
-            zone.step == .on ? "" : ", and hosts \(zone.carrier == .esp ? "accept" : "send") unencrypted packets meanwhile"
+            zone.step == .on
+            ? "" : ", and hosts \(zone.carrier == .esp ? "accept" : "send") unencrypted packets meanwhile"
         return Alarm(.encryption, about: "\(zone.name) \(host)", "\(subject) waits for \(host)\(risk)", remedy: reason)
     }
 }

@@ -48,6 +48,7 @@ package struct RouteAdvertisement: Sendable, Equatable {
                 + "\(names)\(omitted.count > mostNamed ? " and others" : ""): "
                 + "see selvage status"
         }
-        return prefixes.isEmpty ? "no prefix in bgp.announce is reachable on this host: compare the list with the router's networks" : nil
+        return prefixes.isEmpty
+            ? "no prefix in bgp.announce is reachable on this host: compare the list with the router's networks" : nil
     }
 }

@@ -256,7 +256,8 @@ final class HostService: NodeService {
         }
         if hasEgress {
             environment.crowdedZones =
-                DroppedErrors.attempt("a router may fill the conntrack table") { try progress.shares.crowdedZones() } ?? []
+                DroppedErrors.attempt("a router may fill the conntrack table") { try progress.shares.crowdedZones() }
+                ?? []
         }
         return environment
     }

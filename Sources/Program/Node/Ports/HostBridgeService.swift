@@ -208,14 +208,16 @@ private struct GuestReconciler: Reconciler {
             return Alarm(.hostBridge, about: plugged.member.name, "\(guest) gets no port: \(error)", remedy: remedy)
         case .release(let path), .review(let path):
             return Alarm(
-                .hostBridge, about: "\(path)", "\(path) can't be released although its guest is gone: \(error)", remedy: remedy)
+                .hostBridge, about: "\(path)", "\(path) can't be released although its guest is gone: \(error)",
+                remedy: remedy)
         }
     }
 
     private var identityAlarms: [Alarm] {
         let failure = tracker.inventory.failures.min { $0.key.rawValue < $1.key.rawValue }
         let reason =
-            failure.map { "\($0) can't be queried for the interface's owner: \($1)" } ?? "two guests have its name or its identity"
+            failure.map { "\($0) can't be queried for the interface's owner: \($1)" }
+            ?? "two guests have its name or its identity"
         let remedy = failure.map { "start or repair \($0.key)" } ?? "give each guest its own UUID and interface name"
         let displaced = planner.displaced.map {
             Alarm(

@@ -192,7 +192,8 @@ extension NodeReports {
     private func writeReplication(_ text: inout MetricsText) {
         ReplicationCounts(flowState).write(to: &text)
         text.histogram(
-            "selvage_state_comparing_seconds", "Duration of flow state comparisons.", [([], flowState.comparisons.took)])
+            "selvage_state_comparing_seconds", "Duration of flow state comparisons.", [([], flowState.comparisons.took)]
+        )
         var peers: [(name: String, status: ChannelStatus)] = []
         for record in replica.state.nodes.values.sorted(by: { $0.name < $1.name }) {
             guard let status = flowState.replication.status(of: PeerID(record.id.value)) else { continue }

@@ -41,7 +41,8 @@ extension NodeResponder {
         let days = days ?? (canWait ? 7 : 0)
         guard canWait || days == 0 else {
             throw StoreRefusal.refused(
-                "nodes of version 0.2 stop trusting the old CA immediately", "upgrade them first, or pass --grace-days 0")
+                "nodes of version 0.2 stop trusting the old CA immediately",
+                "upgrade them first, or pass --grace-days 0")
         }
         let now = replica.timeOfDay.now
         if days > 0 { try Certificates.checkClock(now) }

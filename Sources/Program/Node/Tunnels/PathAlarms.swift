@@ -77,7 +77,8 @@ package struct PathAlarms {
         if stream?.isAnswering == true {
             return Alarm(
                 .tunnels, about: host, "\(down), although its node responds",
-                remedy: "open \(service) between \(tunnel.local) and \(tunnel.remote), on both hosts and along the path")
+                remedy: "open \(service) between \(tunnel.local) and \(tunnel.remote), on both hosts and along the path"
+            )
         }
         return Alarm(
             .tunnels, about: host, "\(down), and its node doesn't respond",

@@ -6,7 +6,7 @@ struct FrameJudge {
     typealias Station = FrameScene.Station
 
     let scene: FrameScene
-    /// Addresses that were forged from another network than their own, which opens their groups: see docs/security.md.
+    /// Addresses that were forged from another network than their own, which opens their groups: see docs/how-to/firewall.md.
     private var forgedFromAfar: Set<IPAddress> = []
 
     init(_ scene: FrameScene) { self.scene = scene }

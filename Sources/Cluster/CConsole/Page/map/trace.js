@@ -39,7 +39,7 @@ function arrival(journey) {
     const last = ports.at(-1) ?? "";
     const translations = summary.length
         ? decisions(journey)
-        : steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, `NAT: ${text}`));
+        : steps.filter(([stage]) => stage === "nat").map(([, , text]) => h("p", {}, text));
     if (last.endsWith("%outside")) return callout("good", h("strong", {}, "Leaves through host egress"), translations);
     const leaves = steps.some(([stage, name]) => stage === "router" && name === deviceOf(last));
     const status = live("port-status", { port: last }, 3).value;
