@@ -1,5 +1,8 @@
 """The main job from end to end: forwarding, consensus and the API. These tests also show how to use the fixtures."""
 
+import os
+import stat
+
 import pytest
 from harness.settings import EXAMPLES
 from harness.waiting import wait_until
@@ -59,3 +62,13 @@ def test_api_creates_validates_and_deletes_objects(cluster):
     assert cluster.get("n1", "/v1/ports/acme/web/vm1")[1]["addresses"] == port["addresses"]
     cluster.ask("n1", "delete", "bridge", "acme/web", "--cascade")
     assert status("GET", "ports/acme/web/vm1") == 404
+
+
+@pytest.mark.cluster
+def test_the_socket_is_not_world_writable_whatever_the_umask(cluster, work):
+    previous = os.umask(0)
+    try:
+        cluster.up()
+    finally:
+        os.umask(previous)
+    assert {path.stat().st_mode & stat.S_IWOTH for path in work.rglob("*") if path.is_socket()} == {0}

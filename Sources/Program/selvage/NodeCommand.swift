@@ -59,6 +59,8 @@ struct NodeCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
+        // Whoever can write to the node's socket is an operator, so nothing may be created world-writable.
+        umask(umask(0o022) | 0o002)
         let service = ServiceManager()
         Log.output.level = logLevel
         service.startLogging(format: logFormat)
