@@ -5,6 +5,7 @@ In the environment: SELVAGE_SEED, and TOPOLOGIES (10). RELEASED is version 0.4.0
 """
 import collections
 import ipaddress
+import itertools
 import os
 import random
 import urllib.parse
@@ -99,6 +100,8 @@ class Site:
             if not vm.addresses:
                 vm.lease()
         self.counts = collections.Counter()
+        # UDP sessions outlast rule changes, so a probe that reused a source port would pass by an earlier topology's rules.
+        self.source_ports = {name: itertools.cycle(range(10_000, 61_000)) for name in self.places}
 
     def get(self, path, **query):
         status, body = self.lan.get("n1", f"/v1/{path}?{urllib.parse.urlencode(query)}")
@@ -139,7 +142,8 @@ class Site:
     def by_connection(self, probe, expected, is_balanced):
         """Tries each member of a pool, and repeats while an expected server is missing."""
         def once(_):
-            return (ask(self.places[probe.client], probe.destination, probe.port, probe.kind) or "").partition(" ")[0]
+            source_port = next(self.source_ports[probe.client])
+            return (ask(self.places[probe.client], probe.destination, probe.port, probe.kind, source_port) or "").partition(" ")[0]
 
         servers = set()
         for _ in range(1 if self.is_old else 10):
