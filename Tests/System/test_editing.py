@@ -152,3 +152,14 @@ def test_plans_of_egress_publishing_and_deletion(selvage):
     assert "tcp 443" in plan
     assert "closes" not in plan
     assert "--cascade" in refusal(selvage, "delete bridge shop/lan --dry-run")
+
+
+def test_terms_of_other_products_lead_to_ours(selvage):
+    assert "selvage undo" in refusal(selvage, "rollback", 64)
+    assert "use security-group or chain" in refusal(selvage, "get acls", 64)
+
+
+def test_a_viewer_is_told_that_it_is_read_only(selvage, cluster):
+    with pytest.raises(Refused) as error:
+        cluster.run("create", "bridge", "shop/lan", *map(str, cluster.remote_options("n1", "viewer")))
+    assert "is read-only (role viewer)" in error.value.text

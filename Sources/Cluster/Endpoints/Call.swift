@@ -82,7 +82,8 @@ package struct Call: Sendable {
         switch caller.role {
         case .operator?: return
         case .tenant(let own)?: if tenant == own { return }
-        case .viewer?, nil: break
+        case .viewer?: throw .init(403, "forbidden", "Permission denied", "\(caller.name) is read-only (role viewer)")
+        case nil: break
         }
         throw .init(
             403, "forbidden", "Permission denied",

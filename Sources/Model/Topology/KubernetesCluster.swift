@@ -36,7 +36,7 @@ extension KubernetesCluster: TenantObject, OwnableObject {
     package static let fields: [Field] =
         [
             Field("kubernetes", \.settings, .record(), "Kubernetes cluster whose pods and Services use this tenant")
-                .always().changed(by: .operatorsEnforce)
+                .always().usually("none").changed(by: .operatorsEnforce)
         ] + ownershipFields
 
     package func reservedChange(from old: Self?) -> String? { old?.settings == settings ? nil : "kubernetes" }

@@ -81,7 +81,7 @@ struct BindCommand: ReportingCommand {
         try output.show(answer) {
             print(
                 """
-                \(port) \(waits ? "is waiting for its workload on" : "is bound to") \(interface) of \(host), revision \
+                \(port) \(waits ? "is waiting for its workload at" : "is bound to") \(interface) on \(host), revision \
                 \(answer.revision)
                 """
             )

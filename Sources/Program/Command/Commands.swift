@@ -49,6 +49,14 @@ package enum Commands {
         // The word may be an argument of the default.
         if command.configuration.defaultSubcommand != nil { return nil }
         let names = known.map { $0.configuration }.filter(\.shouldDisplay).compactMap(\.commandName)
-        return "\(word) isn't a command: \(suggestion(word, names))"
+        let hint = equivalents[word].map { "see selvage \($0) --help" } ?? suggestion(word, names)
+        return "\(word) isn't a command: \(hint)"
     }
+
+    /// Commands by the names that other tools have for them.
+    private static let equivalents = [
+        "audit": "history", "rollback": "undo", "revert": "undo", "backup": "cluster snapshot save",
+        "restore": "cluster snapshot restore", "bootstrap": "cluster init", "tcpdump": "capture", "pcap": "capture",
+        "conntrack": "state", "validate": "check",
+    ]
 }

@@ -44,6 +44,10 @@ enum LabPrinter {
     static func check(_ lab: Lab) throws -> Bool {
         guard case .check(let results) = try lab.ask(.check) else { return false }
         print("")
+        if results.isEmpty {
+            print("0 of 0 as expected. To check connectivity, add lab.expect to the manifest.")
+            return true
+        }
         table(
             ["  FROM", "TO", "PROBE", "RESULT", "RTT", ""],
             results.map { result in

@@ -9,6 +9,9 @@ enum Objects {
         if word == "node" || word == "nodes" {
             throw Complaint("nodes aren't objects of the topology: see selvage cluster --help", ExitStatus.usage)
         }
+        if let term = equivalents[word] ?? equivalents[String(word.dropLast())] {
+            throw Complaint("\(word): no such kind; use \(term)", ExitStatus.usage)
+        }
         guard let kind = ObjectKind.all.first(where: { $0.name == word || $0.plural == word }) else {
             throw Complaint(
                 """
@@ -19,6 +22,13 @@ enum Objects {
         }
         return kind
     }
+
+    /// Kinds by the names that other products have for them.
+    private static let equivalents = [
+        "acl": "security-group or chain", "firewall": "security-group or chain", "network": "bridge",
+        "subnet": "bridge", "switch": "bridge", "switches": "bridge", "vpc": "tenant", "project": "tenant",
+        "lb": "vip or pool", "load-balancer": "vip or pool", "vm": "port, or selvage get workloads",
+    ]
 
     /// Validates a name for a kind of object.
     static func name(_ text: String, of kind: ObjectKind) throws -> String {

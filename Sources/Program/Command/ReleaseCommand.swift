@@ -25,7 +25,7 @@ struct ReleaseCommand: ReportingCommand {
             "POST", "/v1/node/release", query: [("host", host), ("interface", interface)])
         try output.show(answer) {
             print(
-                "\(interface) of \(host) \(answer["wasClosed"] == .boolean(true) ? "was released" : "wasn't isolated")"
+                "\(interface) on \(host) \(answer["wasClosed"] == .boolean(true) ? "was released" : "wasn't isolated")"
             )
         }
     }

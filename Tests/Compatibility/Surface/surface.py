@@ -109,7 +109,7 @@ def command_line(binary):
 
 def documented_statuses(text):
     """Exit statuses that a help text lists."""
-    found = re.search(r"exit (?:status(?:es)?|codes?)\b(.*?)(\.\s|\.$|$)", text, re.IGNORECASE | re.DOTALL)
+    found = re.search(r"exit(?:s with)? (?:status(?:es)?|codes?)\b(.*?)(\.\s|\.$|$)", text, re.IGNORECASE | re.DOTALL)
     return re.findall(r"\b\d+\b", found[1]) if found else []
 
 

@@ -74,7 +74,7 @@ alarm h1 'h2 gets no datagrams.*open UDP 7420 on h2'
 "$selvage" cluster status --lab "$lab" >"$work/out" 2>&1 && fail "cluster status ends with 0"
 close h2 'udp dport 4789'
 alarm h2 'tunnel to h1 .* although its node responds.*open UDP 4789'
-alarm h1 'tunnel to h2 .* it gets none from here.*open UDP 4789'
+alarm h1 'tunnel to h2 .* it receives none from this host.*open UDP 4789'
 reopen h2
 if [ -z "${DEPTH:-}" ]; then
     echo passed

@@ -62,7 +62,7 @@ health() { at "$1" curl -s --unix-socket "/run/selvage-labs/$lab/$1.sock" http:/
 unserved() {
     routed 198.18.53.80 || fail "a virtual address with members isn't announced"
     unrouted 198.18.53.53 || fail "a virtual address whose members are down is announced"
-    prints 'why: no member.*198.18.53.53/32' ask bgp status || fail "bgp status doesn't say why"
+    prints 'why: no pool member.*198.18.53.53/32' ask bgp status || fail "bgp status doesn't say why"
     quietly ask member t/dns 198.18.0.11 --add || fail member
     routed 198.18.53.53 || fail "it isn't announced when it has a member"
     quietly ask member t/dns 198.18.0.11 --state drain || fail member

@@ -63,7 +63,7 @@ struct ReportTests {
             let metric = counter.metric.map { "`\($0.name)\($0.labels.map { "{\($0)=\"\($1)\"}" }.joined())`" }
             return "| \(counter.name ?? "-") | \(metric ?? "-") | \(counter.help) |\n"
         }
-        return "\n## `\(command)`\n\n| counter | metric | meaning |\n|---|---|---|\n" + rows.joined()
+        return "\n## `\(command)`\n\n| Counter | Metric | Meaning |\n|---|---|---|\n" + rows.joined()
     }
 
     @Test func `the manual lists the counters as they are declared`() throws {

@@ -119,6 +119,26 @@ import Wire
         #expect(try warnings("none").count == 2 && warnings("hosts").isEmpty)
     }
 
+    @Test(arguments: [1, 2]) func `a floating IP on one of several uplinks gets a warning`(count: Int) throws {
+        let uplinks = (1...count).map {
+            "u\($0): { host: h1, interface: e\($0), address: 10.9.\($0).2/30, peers: [{ address: 10.9.\($0).1, as: 2 }] }"
+        }
+        let topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                bridges: { b: { subnet: 10.0.0.0/24 } }
+                routers:
+                  r:
+                    bgp: { as: 1 }
+                    links: [b]
+                    ports: { \(uplinks.joined(separator: ", ")) }
+                    floating: { 203.0.113.9: { target: 10.0.0.9, port: u1 } }
+            """)
+        #expect(topology.warnings(of: ["t"]).count { $0.contains("floating IP 203.0.113.9") } == count - 1)
+    }
+
     @Test func `addresses outside the subnet and an MTU beyond the tunnels get warnings`() throws {
         let odd = try draw(
             """

@@ -31,7 +31,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
             return
                 "| \(names.joined(separator: ", "))\(key.access == .tenants ? "" : " **op**") | \(key.syntax) | \(usual) | \(key.help) |"
         }
-        return ["| key | value | default | meaning |", "|---|---|---|---|"] + rows
+        return ["| Key | Value | Default | Meaning |", "|---|---|---|---|"] + rows
     }
 
     @Test func `the manual has every key as it is declared`() throws {

@@ -20,12 +20,13 @@ package struct Link: Record {
             "vlan", \.vlan, .number(0...4094), "VLAN on the bridge. For a link between bridges, the VLAN on this bridge"
         ),
         Field("name", \.name, .optional(.name), "Name of this device's port").usually("the other device's name"),
-        Field("router", \.router, .optional(device), "Routers: the router at the other end").excludes("bridge").needs(
-            "peer"
-        ).only(if: \.isOfRouter),
-        Field("peer", \.peerAddresses, .list(.interfaceAddress), "Routers: addresses of the other router").only(
+        Field("router", \.router, .optional(device), "Router ports: the router at the other end").excludes("bridge")
+            .needs(
+                "peer"
+            ).only(if: \.isOfRouter),
+        Field("peer", \.peerAddresses, .list(.interfaceAddress), "Router ports: addresses of the other router").only(
             if: \.isOfRouter),
-        Field("port", \.near, portForm, "Routers: settings of this router's port").inline().only(if: \.isOfRouter),
+        Field("port", \.near, portForm, "Router ports: settings of this router's port").inline().only(if: \.isOfRouter),
     ]
 
     private static let device = Form<String>.checked("a name, or tenant/name") {
@@ -41,11 +42,11 @@ package struct Link: Record {
         var form = Form<Port>.record(fields: portFields, blank: blank.near)
         if let mac = form.keys.firstIndex(where: { $0.name == "mac" }) {
             form.keys[mac].usual = "generated"
-            form.keys[mac].help = "Routers: MAC of this router's port"
+            form.keys[mac].help = "Router ports: MAC of this router's port"
         }
         if let address = form.keys.firstIndex(where: { $0.name == "address" }) {
             form.keys[address].usual = "the first address of each `subnet`"
-            form.keys[address].help = "Routers: addresses of this router's port; 64 at most"
+            form.keys[address].help = "Router ports: addresses of this router's port; 64 at most"
         }
         return form
     }

@@ -33,17 +33,17 @@ extension Port: OwnableObject {
         .inAPI("addresses").always(in: .api),
         Field(
             "granted", .list(.addressOrNetwork),
-            "Routers: external addresses that the tenant may use for NAT on this port",
+            "Router ports: external addresses that the tenant may use for NAT on this port",
             get: \.granted, set: { $0.granted = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).since(5),
         Field(
-            "vlan", .number(0...4094), "Bridges: VLAN of the workload; 0 is the untagged network",
+            "vlan", .number(0...4094), "Bridge ports: VLAN of the workload; 0 is the untagged network",
             get: \.vlan.accessVLAN, set: { $0.vlan.accessVLAN = $1 }
         )
         .only(if: \.isOfBridge)
         .planned { $0.vlan.asTrunk == nil ? [("vlan", "\($0.vlan)")] : [] },
-        Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridges: VLANs of tagged frames")
+        Field("trunk", \.vlan.taggedVLANs, VLANMode.Trunk.tagged.or("all", nil), "Bridge ports: VLANs of tagged frames")
             .only(in: .manifest).only(if: \.isOfBridge).excludes("vlan")
             .planned { $0.vlan.asTrunk == nil ? [] : [("vlan", "\($0.vlan)")] },
         Field("native", \.vlan.nativeVLAN, VLANMode.Trunk.untagged.or("none", nil), "Trunks: VLAN of untagged frames")
@@ -76,7 +76,8 @@ extension Port: OwnableObject {
         )
         .naming("chain"),
         Field(
-            "egress", .optional(.name), "Bridges: rule chain for connections from the workload, applied after all NAT",
+            "egress", .optional(.name),
+            "Bridge ports: rule chain for connections from the workload, applied after all NAT",
             get: \.filters.egress,
             set: { $0.filters.egress = $1 }
         )
@@ -84,25 +85,26 @@ extension Port: OwnableObject {
         Field("groups", .set(.name), "Port groups that the port belongs to", get: \.groups, set: { $0.groups = $1 })
             .naming("port-group"),
         Field(
-            "security", .set(.name).protecting(unless: "security: []"), "Bridges: security groups; 8 at most",
+            "security", .set(.name).protecting(unless: "security: []"), "Bridge ports: security groups; 8 at most",
             get: \.security, set: { $0.security = $1 }
         )
         .only(if: \.isOfBridge).naming("security-group"),
         Field(
             "allowed", .set(AllowedAddress.form),
-            "Bridges: additional source addresses that port security allows; 64 at most",
+            "Bridge ports: additional source addresses that port security allows; 64 at most",
             get: \.allowed, set: { $0.allowed = $1 }
         )
         .only(if: \.isOfBridge)
         .planned { [("allowed", $0.allowed.map(\.description).sorted().joined(separator: ", "))] },
         Field(
-            "qos", .record(), "Bridges: rate limits, bandwidth guarantee and DSCP marking", get: \.quality,
+            "qos", .record(), "Bridge ports: rate limits, bandwidth guarantee and DSCP marking", get: \.quality,
             set: { $0.quality = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators),
         Field(
             "segment", .optional(.name),
-            "Bridges: Ethernet segment, shared by redundant ports to the same external network", get: \.segmentName,
+            "Bridge ports: Ethernet segment, shared by redundant ports to the same external network",
+            get: \.segmentName,
             set: { $0.segmentName = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators)
@@ -118,29 +120,33 @@ extension Port: OwnableObject {
         )
         .changed(by: .operators),
         Field(
-            "services", .records(), "Bridges: service chain for the workload's traffic; 4 service functions at most",
+            "services", .records(),
+            "Bridge ports: service chain for the workload's traffic; 4 service functions at most",
             get: \.services,
             set: { $0.services = $1 }
         )
         .only(if: \.isOfBridge)
         .planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
         Field(
-            "peers", .records(), "Routers: BGP peers of an uplink; 64 at most", get: \.bgp.peers,
+            "peers", .records(), "Router ports: BGP peers of an uplink; 64 at most", get: \.bgp.peers,
             set: { $0.bgp.peers = $1 }
         )
         .labeled("peer").only(if: \.isOfRouter).changed(by: .operators)
         .written { $1 == .api ? $0.uplink != nil : !$0.bgp.peers.isEmpty }
         .planned { $0.bgp.peers.map { ("peer \($0.address)", $0.text) } },
         Field(
-            "snippet", .optional(.string), "Routers: additional configuration for the routing daemon, up to 64 KB",
+            "snippet", .optional(.string), "Router ports: additional configuration for the routing daemon, up to 64 KB",
             get: \.bgp.snippet, set: { $0.bgp.snippet = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
         .planned { $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? [] },
-        Field("daemon", .choice, "Routers: routing daemon of an uplink", get: \.bgp.daemon, set: { $0.bgp.daemon = $1 })
-            .only(if: \.isOfRouter).changed(by: .operators),
         Field(
-            "dhcpRelay", .list(.address), "Routers: DHCP servers that requests are relayed to", get: \.dhcpRelay,
+            "daemon", .choice, "Router ports: routing daemon of an uplink", get: \.bgp.daemon,
+            set: { $0.bgp.daemon = $1 }
+        )
+        .only(if: \.isOfRouter).changed(by: .operators),
+        Field(
+            "dhcpRelay", .list(.address), "Router ports: DHCP servers that requests are relayed to", get: \.dhcpRelay,
             set: { $0.dhcpRelay = $1 }
         )
         .only(if: \.isOfRouter).since(4),
@@ -150,7 +156,8 @@ extension Port: OwnableObject {
         )
         .changed(by: .operators).only(in: .api).since(4),
         Field(
-            "uuid", .optional(.uuid), "Bridges: the `interfaceid` that identifies the port in libvirt", get: \.uuid,
+            "uuid", .optional(.uuid), "Bridge ports: the `interfaceid` that identifies the port in libvirt",
+            get: \.uuid,
             set: { $0.uuid = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).since(4),
@@ -177,31 +184,33 @@ extension Port: OwnableObject {
         )
         .changed(by: .operatorsSet).only(in: .api).since(6),
         Field(
-            "aliases", .aliases, "Bridges: additional DNS names; 16 at most", get: \.aliases, set: { $0.aliases = $1 }
+            "aliases", .aliases, "Bridge ports: additional DNS names; 16 at most", get: \.aliases,
+            set: { $0.aliases = $1 }
         )
         .only(if: \.isOfBridge).since(6),
         Field(
-            "card", .optional(.card), "Bridges: NIC that the port shares with `host`", get: \.card,
+            "card", .optional(.card), "Bridge ports: NIC that the port shares with `host`", get: \.card,
             set: { $0.card = $1 }
         )
         .only(if: \.isOfBridge).changed(by: .operators).excludes("vxlan", "peer").since(6),
         Field(
-            "hostname", .optional(.domain), "Bridges: host name for cloud-init", get: \.metadata.hostname,
+            "hostname", .optional(.domain), "Bridge ports: host name for cloud-init", get: \.metadata.hostname,
             set: { $0.metadata.hostname = $1 }
         )
         .only(if: \.isOfBridge).usually("the port's name").since(6),
         Field(
-            "sshKeys", Metadata.keys, "Bridges: SSH public keys for cloud-init, in addition to the bridge's keys",
+            "sshKeys", Metadata.keys, "Bridge ports: SSH public keys for cloud-init, in addition to the bridge's keys",
             get: \.metadata.sshKeys, set: { $0.metadata.sshKeys = $1 }
         )
         .only(if: \.isOfBridge).since(6),
         Field(
-            "userData", .optional(Metadata.text), "Bridges: user data for cloud-init", get: \.metadata.userData,
+            "userData", .optional(Metadata.text), "Bridge ports: user data for cloud-init", get: \.metadata.userData,
             set: { $0.metadata.userData = $1 }
         )
         .only(if: \.isOfBridge).secret(Metadata.hidden).planned(\.metadata.planned).since(6),
         Field(
-            "labels", labelMap, "Bridges: key-value labels that `selvage find` searches; 16 at most", get: \.userLabels,
+            "labels", labelMap, "Bridge ports: key-value labels that `selvage find` searches; 16 at most",
+            get: \.userLabels,
             set: { $0.userLabels = $1 }
         )
         .only(if: \.isOfBridge).since(12),

@@ -33,7 +33,7 @@ extension Topology {
                         found.add(
                             port.path, reason,
                             remedy:
-                                "two networks of one router must not overlap: narrow one of them, or link them to different routers"
+                                "a router's subnets must not overlap: narrow one of them, or link them to different routers"
                         )
                     }
                 }

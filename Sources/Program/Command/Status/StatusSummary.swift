@@ -40,7 +40,7 @@ struct StatusSummary {
     private var pending: [String] {
         brevity.lines(answers.max { $0.revision < $1.revision }?.unconfirmed ?? [], upTo: \.examples) {
             [
-                "pending: revision \($0.revision) is undone \($0.confirmSeconds) s after it was made; to keep it: selvage confirm \($0.revision)"
+                "pending: revision \($0.revision) will be rolled back \($0.confirmSeconds) s after its commit; to keep it: selvage confirm \($0.revision)"
             ]
         }
     }

@@ -52,7 +52,7 @@ package struct NodeSecrets {
                 SecretAnswer(
                     "the secret of Nova's metadata service", remedy: "set a new one in Nova and in Neutron's driver"))
         }
-        secrets.append(SecretAnswer("the flow state secret", remedy: "the cluster rotates it automatically"))
+        secrets.append(SecretAnswer("the connection state secret", remedy: "the cluster rotates it automatically"))
         return secrets
     }
 

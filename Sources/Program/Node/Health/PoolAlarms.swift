@@ -29,7 +29,7 @@ extension Agent {
                     topology.pools[pool], virtual.address.family, router.path, dead: dead)
                 let subject =
                     Transit.contains(Prefix(virtual.address))
-                    ? "item \(virtual.id)" : "VIP \(virtual.address)"
+                    ? "published port \"\(virtual.id)\"" : "VIP \(virtual.address)"
                 alarms.append(
                     Alarm(
                         .pool, about: "\(router.path) \(virtual.id)",
@@ -60,7 +60,12 @@ extension Agent {
         _ pool: Pool?, _ family: AddressFamily, _ router: DevicePath, dead: Set<String>
     ) -> (cause: String, remedy: String, downHosts: [String]) {
         let members = pool?.members.filter { $0.address.family == family } ?? []
-        if members.isEmpty { return ("there is no IPv\(family.rawValue) member", "add one", []) }
+        if members.isEmpty {
+            return (
+                "there is no IPv\(family.rawValue) member",
+                "add one, or check that the selected workloads have an address or a DHCP lease", []
+            )
+        }
         let configured = members.filter { $0.state == .up && $0.weight > 0 }
         if configured.isEmpty { return ("all members are draining, set down or have weight 0", "enable a member", []) }
         let hosts = configured.map { host(of: $0, behind: router, among: dead) }

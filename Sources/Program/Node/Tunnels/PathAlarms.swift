@@ -71,7 +71,7 @@ package struct PathAlarms {
         }
         if tunnel.silenceSeconds ?? .infinity < Self.probeSeconds {
             return Alarm(
-                .tunnels, about: host, "\(down): its packets arrive, but it gets none from here",
+                .tunnels, about: host, "\(down): its packets arrive, but it receives none from this host",
                 remedy: "open \(service) from \(tunnel.local) on \(host), and along the path")
         }
         if stream?.isAnswering == true {
