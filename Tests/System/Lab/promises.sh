@@ -73,7 +73,7 @@ at h1 tc -s class show dev eth0 | grep -q 'htb 5e1f:2' || { at h1 tc class show 
 "$selvage" export --lab $lab >"$work/now.yaml" || fail export
 sed 's/guarantee: \["'$promised'M"\]/guarantee: '$rate'M/' "$work/now.yaml" >"$work/more.yaml"
 "$selvage" apply "$work/more.yaml" --lab $lab >"$work/out" 2>&1 && fail "more than there is was promised"
-grep "promises ${rate}M" "$work/out" || fail "it does not say why"
+grep "guarantees ${rate}M" "$work/out" || fail "it does not say why"
 sed 's/guarantee: \["'$promised'M"\], //; / calm: /s/ }$/, qos: { guarantee: 1M } }/' "$work/now.yaml" >"$work/less.yaml"
 grep -q 'calm: .*guarantee: 1M' "$work/less.yaml" || { cp "$work/now.yaml" "$work/out"; fail "the export is written otherwise"; }
 quietly "$selvage" apply "$work/less.yaml" --wait --lab $lab || fail apply

@@ -26,7 +26,8 @@ import Wire
     }
 
     @Test(arguments: [
-        ("", "usage: icmp to ADDRESS"), ("gre to 1.2.3.4", "say icmp to ADDRESS"), ("icmp", "say icmp to ADDRESS"),
+        ("", "usage: icmp to ADDRESS"), ("gre to 1.2.3.4", "usage: icmp to ADDRESS"),
+        ("icmp", "usage: icmp to ADDRESS"),
         ("icmp to 1.2.3.4 5.6.7.8", "usage: icmp to ADDRESS"),
         // The word is in its place: what belongs there is enough.
         ("icmp to nowhere", "\"nowhere\" is not an address: write it like 10.0.0.1"),
