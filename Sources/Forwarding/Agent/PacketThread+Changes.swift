@@ -41,6 +41,7 @@ extension PacketThread {
             case .arrival(let key): if installsStanding { installArrival(key, thread) }
             case .confirm(let expiring): confirm(expiring, thread)
             case .inherit(let inherited): backlog.inherited = (inherited[...], InheritedUse(inherited))
+            case .refuseNewConnections: refusesNewConnections = true
             case .report, .reportUse: backlog.requests.append(message)
             case .count, .rules, .measures:
                 // Fresh counters, unless reading them would take too much of the thread's time.

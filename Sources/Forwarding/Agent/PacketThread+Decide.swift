@@ -48,7 +48,9 @@ extension PacketThread {
         {
             if holdsForState(packet, at: port, attempt) { return false }
         }
-        if comesTooEarly(packet.key) { simulator.refuse(.notCaughtUp) }
+        if comesTooEarly(packet.key) || refusesNewConnections && simulator.verdict.beginsConnection {
+            simulator.refuse(.notCaughtUp)
+        }
         var simulations = 1
         while !learnFromVerdict(thread, at: port), simulations < AgentLimits.translationAttempts {
             simulate(packet, at: port)

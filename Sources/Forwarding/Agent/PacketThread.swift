@@ -33,6 +33,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case inherit([InheritedFlow])
         /// Update rows by the counters of their flows now.
         case reportUse(BlockingPromise<Bool>?)
+        /// The node is stopping, so the state of a new connection would be neither journaled nor replicated.
+        case refuseNewConnections
         case report(BlockingPromise<[FlowReport]>)
         /// Asks the thread whether an installed flow would be decided differently now.
         case check(FlowID, BlockingPromise<Bool>)
@@ -62,6 +64,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     }
 
     let mailbox = Mutex<[Message]>([])
+
+    var refusesNewConnections = false
 
     let index: Int
     let installsStanding: Bool

@@ -40,6 +40,8 @@ package final class JournalWriter: Sendable {
     private static let idleSeconds = 60
     /// Attempts to open a locked file at start. Each takes ``Database/busyTimeoutMilliseconds``.
     private static let attempts = 5
+    /// For each table. Keeps a flood from delaying the node's stop.
+    private static let maxUnsharedRows = 16_384
 
     /// Restores the rows of an earlier run and starts writing. Returns when the rows are restored.
     ///
@@ -172,6 +174,7 @@ package final class JournalWriter: Sendable {
             let isLast = isStopping.load(ordering: .acquiring)
             do throws(SQLiteError) {
                 try write(journal, &cursor, &batch)
+                if isLast { try writeUnshared(journal) }
                 let now = monotonicNanoseconds()
                 try journal.turn(now: now, uptime: JournalWriter.uptime(), liveRows: max(table.sharedRows, 1000)) {
                     row, until, out in
@@ -262,6 +265,18 @@ package final class JournalWriter: Sendable {
             table.rows(of: cursor..<end, now: monotonicNanoseconds(), into: &batch.bytes, &batch.ends)
             cursor = end
         }
+        try write(journal, &batch)
+    }
+
+    /// Saves the connections that have no reply yet, because installed flows can complete their handshakes after the node
+    /// has stopped. Before that, they stay out of the journal, so that a SYN flood causes no disk writes.
+    private func writeUnshared(_ journal: Journal) throws(SQLiteError) {
+        let now = monotonicNanoseconds()
+        var out = ByteWriter()
+        table.connections.encodeUnshared(limit: Self.maxUnsharedRows, now: now, into: &out)
+        table.translations.encodeUnshared(limit: Self.maxUnsharedRows, now: now, into: &out)
+        var batch = Batch(bytes: out.bytes)
+        table.measure(out.bytes, &batch.ends)
         try write(journal, &batch)
     }
 

@@ -168,6 +168,22 @@ extension TrackedRows {
             place = next
         }
     }
+
+    /// Writes up to `limit` connections that still wait for their first reply.
+    func encodeUnshared(limit: Int, now: UInt64, into out: inout ByteWriter) {
+        var (next, remaining): (Int32?, Int) = (0, limit)
+        while let place = next, remaining > 0 {
+            let (found, end) = withRecords { records in
+                var found: [Record] = []
+                let end = records.visit(from: place, looking: 8192) { record in
+                    if !record.life.isShared, records.expiry(record) > now { found.append(record) }
+                }
+                return (found, end)
+            }
+            for record in found.prefix(remaining) { write(record, now, into: &out) }
+            (next, remaining) = (end, remaining - found.count)
+        }
+    }
 }
 
 extension ConnectionRecords {

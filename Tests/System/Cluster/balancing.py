@@ -12,7 +12,7 @@ import resource
 import socket
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 from checks import check, refused
 from cluster import wait_for
@@ -234,6 +234,33 @@ def selectors(lan):
         check(f"{settings} keeps a client on one member across hosts", all(serves(first, lan.far, host_address(host), 80) for host in (2, 1)))
 
 
+def late_handshakes(lan):
+    """The client's node stops between SYN and SYN-ACK, and its installed flows complete the handshakes."""
+    lan.build(2)
+    client = VM(lan, "client", "n1", 1, 11, security="shut")
+    servers = [VM(lan, f"www{number}", f"n{number}", 2, 20 + number, security="web") for number in (1, 2)]
+    lan.apply({"tenants": {"shop": tenant([client, *servers])}})
+    for server, vip in itertools.product(servers, VIP.values()):
+        answers(server.name, client.place, vip, 8080)
+    for server in servers:
+        sh(server.place, "nft 'add table inet t; add chain inet t o { type filter hook output priority 0; }; add rule inet t o tcp sport 8080 drop'")
+
+    def half_open():
+        return sum(len(sh(server.place, "ss -Htn state syn-recv").splitlines()) for server in servers)
+
+    with ThreadPoolExecutor(16) as pool:
+        opening = [pool.submit(client_at, client.place, vip, 8080, TCP) for vip in [*VIP.values()] * 8]
+        wait_for(lambda: half_open() >= len(opening), 30, "all SYNs")
+        lan.processes["n1"].terminate()
+        lan.processes["n1"].wait()
+        for server in servers:
+            sh(server.place, "nft delete table inet t")
+        # On a slow computer the flows have expired, and the handshakes complete only after the restart.
+        wait(opening, timeout=8)
+        lan.start("n1")
+        check("they keep their servers after the restart", all(say(each.result()).startswith("www") for each in opening))
+
+
 def churn(lan):
     """Two tenants with equal addresses open connections to a VIP. Members come and go, VMs migrate, and nodes restart."""
     lan.build(3)
@@ -333,4 +360,4 @@ def upgrade(lan):
         check(f"{len(held)} connections survive the upgrade of {step or 'the format'}", all(say(client) == reply for client, reply in held))
 
 
-main(addresses, fast_path, selectors, on_request=[churn, upgrade])
+main(addresses, fast_path, selectors, late_handshakes, on_request=[churn, upgrade])

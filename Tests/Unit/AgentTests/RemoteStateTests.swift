@@ -55,6 +55,24 @@ import Wire
         }
     }
 
+    @Test func `a stopping node forwards known connections, and opens no new ones`() throws {
+        let scene = Scene(try draw(Self.answersOnly.replacing("state: established", with: "state: [new, established]")))
+        func isForwarded(from port: UInt16) -> Bool {
+            let request = Frame.udp(
+                etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),
+                source: address("10.0.1.11"), destination: address("10.0.1.12"), sourcePort: port, destinationPort: 9,
+                data: [])
+            scene.datapath.sent = []
+            scene.send(request, port: 2)
+            return scene.datapath.sent.contains { !$0.actions.isEmpty }
+        }
+        #expect(isForwarded(from: 1000))
+        scene.thread.post(.refuseNewConnections)
+        scene.wake()
+        #expect(isForwarded(from: 1000))
+        #expect(!isForwarded(from: 1001))
+    }
+
     @Test func `a flow whose connection is forgotten goes, so that its next packet asks the others`() throws {
         let scene = Scene(try draw(Self.answersOnly), isReplicated: true)
         let answer = Self.answer

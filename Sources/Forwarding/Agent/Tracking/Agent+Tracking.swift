@@ -56,6 +56,7 @@ extension Agent {
         cl_eventfd_signal(stop.number)
         thread.join()
         datapath.tracker?.retire()
+        for thread in control.withLock({ $0.threads }) { thread.post(.refuseNewConnections) }
         // Flows first: they may still have the FIN of an earlier connection on the same ports, which the sweep corrects.
         _ = ask { PacketThread.Message.reportUse($0) }
         collector?.collectAll(isLast: true, now: monotonicNanoseconds())
