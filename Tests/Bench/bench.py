@@ -470,10 +470,10 @@ def kernel_hosts(options, work):
 
 
 def kernel_connections(options, work):
-    # The guest has its modules elsewhere than modprobe looks for them, and nft can't load them itself.
+    # The guest has its modules elsewhere than modprobe looks for them, and iptables can't load them itself.
     os.makedirs(f"{work}/root/lib")
     os.symlink("/usr/lib/uml/modules", f"{work}/root/lib/modules")
-    run("modprobe", "-d", f"{work}/root", "-a", "nft_ct")
+    run("modprobe", "-d", f"{work}/root", "-a", "iptable_filter", "xt_conntrack")
     # The default of a host with more than 4 GB.
     run("sysctl", "-qw", "net.netfilter.nf_conntrack_max=262144", "net.netfilter.nf_conntrack_buckets=262144")
     connections(options, work, "kernel", "kernel.hosts", has_nat=False)

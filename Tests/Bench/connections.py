@@ -50,6 +50,9 @@ class LinuxRouting(WithPool):
     name = "linux-routing"
     FILTER = """table ip filter { chain forward { type filter hook forward priority 0; policy drop;
         ct state established accept; ip saddr { 10.0.0.1, 10.0.7.0/24 } ct state new accept; }; }"""
+    # User-Mode Linux lacks nftables' whole ip family, not only its NAT.
+    LEGACY_FILTER = """iptables-legacy -P FORWARD DROP; iptables-legacy -A FORWARD -m conntrack --ctstate ESTABLISHED -j ACCEPT
+        iptables-legacy -A FORWARD -s 10.0.0.1 -m conntrack --ctstate NEW -j ACCEPT"""
     NAT = """table ip nat {
         chain in { type nat hook prerouting priority -100; ip daddr 10.0.8.1 dnat to numgen inc mod 2 map { 0: 10.0.9.2, 1: 10.0.9.3 }; }
         chain out { type nat hook postrouting priority 100; tcp dport 8100-8199 snat to 10.0.7.100-10.0.7.107; }; }"""
@@ -74,7 +77,7 @@ class LinuxRouting(WithPool):
 
     def secure(self):
         for host in self.hosts:
-            inside(host, "nft", self.FILTER)
+            inside(host, *(("nft", self.FILTER) if self.has_nat else ("sh", "-ec", self.LEGACY_FILTER)))
         if self.has_nat:
             inside(self.hosts[0], "nft", self.NAT)
 
