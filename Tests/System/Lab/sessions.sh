@@ -49,7 +49,7 @@ good; told '^100.64.1.5 *65200 *established' "the session is not there again"
 change 's/password: \[s3cret-1\]/password: ["other"]/'
 told '^100.64.1.1 .*\(connect\|active\|opensent\|idle\)' "another password lets the session be"
 others 3
-good; told '^100.64.1.1 *65100 *established' "the session is not there again"
+good; told '^100.64.1.1 *65100 *established .* up ' "the session is not there again"
 
 change 's/address: \["100.64.2.1"\], as: \["65100"\]/&, limit: ["1"]/'
 # FRRouting looks at the limit when it hears something more.
