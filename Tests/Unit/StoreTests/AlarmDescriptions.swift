@@ -8,14 +8,16 @@ extension Alarm.Kind {
         case .leader:
             """
             * **Cause:** The node has had no Raft leader for 5 seconds, or was removed from the cluster.
-            * **Impact:** The host keeps forwarding and serves reads with `--stale`, but receives no changes. Without \
-            a leader, `selvage cluster status` exits with status 5.
-            * **Action:** Start the named voters, or open TCP port 7420. If a majority is permanently lost, run \
-            `selvage cluster recover`. On a removed node, empty the data directory and join again.
+            * **Impact:** The host keeps forwarding and serves possibly outdated reads (`--stale`), but receives no \
+            configuration changes. Without a leader, `selvage cluster status` exits with status 5.
+            * **Action:** Start the voting nodes that the alarm names, or open TCP port 7420. If a majority is \
+            permanently lost, run `selvage cluster recover`. On a removed node, empty the data directory and join \
+            again.
             """
         case .reserve:
             """
-            * **Cause:** In a cluster of three or more voters, a voter is down, unreachable or `lagging`.
+            * **Cause:** In a cluster of three or more Raft voters, a voter is down, unreachable or failing to store \
+            changes (`lagging`).
             * **Impact:** The cluster [tolerates fewer failures](../concepts/high-availability.md). The other hosts \
             keep working.
             * **Action:** Start or repair the voter, or open TCP port 7420. If the voter is permanently lost, run \
@@ -23,28 +25,31 @@ extension Alarm.Kind {
             """
         case .lagging:
             """
-            * **Cause:** A node responds to the leader, but has a disk problem, has stored none of the pending changes \
-            for 5 seconds, or receives no large packets (an MTU below 1280). The leader notifies all nodes.
-            * **Impact:** The node may use an outdated topology, and doesn't count toward failure tolerance.
+            * **Cause:** A node responds to the Raft leader, but has a disk problem, has stored none of the pending \
+            changes for 5 seconds, or receives no large packets (an MTU below 1280). The leader reports the alarm to \
+            all nodes.
+            * **Impact:** The node may use an outdated topology, and doesn't count as healthy when Selvage calculates \
+            how many voters can fail.
             * **Action:** Check its disk and the path MTU with `selvage status --host NAME` and `selvage doctor`.
             """
         case .rollback:
             """
-            * **Cause:** The node has lost changes that it acknowledged: its disk was restored from a copy, or \
-            `log.db` or `state.db` is [damaged or missing](../concepts/storage.md).
+            * **Cause:** The node has lost changes that it acknowledged: its disk was restored from a copy, or its \
+            Raft log (`log.db`) or state database (`state.db`) is [damaged or missing](../concepts/storage.md).
             * **Impact:** The node stays out of elections until it has caught up or reached all other voters, and may \
             restart itself once. A sole voter with a damaged log loses the changes that weren't yet in `state.db`, and \
             shows the alarm for an hour.
             * **Action:** Start the other voters and wait. If they are permanently lost, run `selvage cluster recover` \
-            on the node with the longest log. If the leader is older than 0.4, run `selvage cluster transfer`. On a \
-            sole voter, check the disk and apply your manifests again.
+            on the node with the longest log. If the leader is older than 0.4, run `selvage cluster transfer` to \
+            change leaders. On a sole voter, check the disk and apply your manifests again.
             """
         case .clone:
             """
             * **Cause:** Another host runs a node with the same ID, usually after a disk was cloned. The alarm appears \
             on the copy; the original is the host at the node's recorded address.
-            * **Impact:** The cluster rejects the copy. However, a copy that is [renumbered](../how-to/renumbering.md) \
-            while the original is off is treated as the original at a new address.
+            * **Impact:** The cluster rejects the copy. However, if you \
+            [register the copy's address](../how-to/renumbering.md) while the original is off, the cluster assumes \
+            that the original has moved there.
             * **Action:** Run `systemctl disable --now selvage` on the copy.
             """
         case .stopped:
@@ -52,69 +57,73 @@ extension Alarm.Kind {
             * **Cause:** A disk sync fails, the node can't apply a log entry or snapshot, or its Raft log contradicts \
             the cluster's.
             * **Impact:** The node stops taking part in consensus. The host keeps forwarding.
-            * **Action:** Check the disk with `dmesg`, or upgrade the node if the leader is newer. Then run `systemctl \
-            restart selvage`. If the logs conflict, remove the node, empty its data directory and join again.
+            * **Action:** Check the disk with `dmesg`, or upgrade the node if the leader runs a newer version. Then \
+            run `systemctl restart selvage`. If the logs conflict, remove the node, empty its data directory and join \
+            again.
             """
         case .digest:
             """
-            * **Cause:** A node's state differs from the leader's at the same log entry. The leader compares digests \
-            every 10 seconds.
+            * **Cause:** A node's copy of the cluster state differs from the Raft leader's at the same log entry. The \
+            leader compares digests every 10 seconds.
             * **Impact:** One copy of the state is corrupt, so hosts may apply different configurations.
             * **Action:** Remove the corrupt node with `selvage cluster remove`, empty its data directory and join \
             again.
             """
         case .introduction:
             """
-            * **Cause:** The cluster rejects an update of this node's membership record.
-            * **Impact:** The recorded version, start count or certificate of the node is out of date.
-            * **Action:** Follow the remedy in the message. The node retries every 30 seconds.
+            * **Cause:** The cluster rejects an update of this node's entry in the list of cluster members.
+            * **Impact:** The cluster has an outdated record of the node's software version, its certificate or how \
+            often it has started.
+            * **Action:** Follow the remedy in the alarm's message. The node retries every 30 seconds.
             """
         case .address:
             """
-            * **Cause:** A node or tunnel address that the host once had has been missing for 2 seconds; the host \
-            connects from a new address that the cluster can't adopt automatically; or a renumbering can't be stored, \
-            for example because no leader reaches the node or another node has the address.
+            * **Cause:** The IP address that the host used for cluster or tunnel traffic has been missing from the \
+            host for 2 seconds, or the host connects from a new address that the cluster can't switch to \
+            automatically. The alarm also appears if a manual address change can't be stored, for example because no \
+            leader reaches the node or another node has the address.
             * **Impact:** The host may be isolated. Forwarding continues within it and between the other hosts.
-            * **Action:** If a single host moved, allow 30 seconds for the automatic update. Otherwise, restore the \
-            address, or stop the node and [renumber](../how-to/renumbering.md) all hosts that moved. If no leader \
-            reaches the node, start the other nodes and check the firewalls.
+            * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. Otherwise, \
+            restore the address, or stop the node and [register the new addresses](../how-to/renumbering.md) of all \
+            hosts that moved. If no leader reaches the node, start the other nodes and check the firewalls.
             """
         case .disk:
             """
             * **Cause:** Less than 64 MiB is free in the data directory. The node checks every 2 seconds.
-            * **Impact:** Writes may soon fail, which raises `unwritable`. Until then, a voter still counts toward \
-            failure tolerance, because its log has preallocated space.
+            * **Impact:** Writes may soon fail, which raises the `unwritable` alarm. Until then, a voter still counts \
+            as healthy when Selvage calculates how many voters can fail, because its log has preallocated space.
             * **Action:** Free some disk space.
             """
         case .unwritable:
             """
             * **Cause:** Writes to the data directory fail because the disk is full, out of inodes or read-only.
-            * **Impact:** The host forwards with its last topology, but receives no changes and rejects those of its \
-            clients. A leader hands over if the other voters form a quorum. The subject `journal` means that \
-            connection state isn't saved for a restart.
+            * **Impact:** The host forwards with its last topology, but receives no changes and rejects changes from \
+            its API clients. If the node is the Raft leader, it transfers leadership, provided that the other voters \
+            form a quorum. If the alarm names `journal`, connection tracking state isn't saved for a restart.
             * **Action:** Free space or inodes, or remount the disk read-write. The node resumes automatically.
             """
         case .slowDisk:
             """
             * **Cause:** A write to the Raft log or the state database takes more than 3 seconds.
-            * **Impact:** The node waits for the write. It keeps forwarding and can be restarted. A leader hands over \
-            if the other voters form a quorum.
+            * **Impact:** The node waits for the write. It keeps forwarding and can be restarted. If the node is the \
+            Raft leader, it transfers leadership, provided that the other voters form a quorum.
             * **Action:** Check the disk with `dmesg` and `iostat`. The node resumes automatically.
             """
         case .snapshot:
             """
-            * **Cause:** A voter can't write its [daily snapshot](../how-to/backup.md), or the snapshot would leave \
-            less than 128 MiB free.
+            * **Cause:** A voter can't write its [daily snapshot](../how-to/backup.md) of the cluster state, or the \
+            snapshot would leave less than 128 MiB free.
             * **Impact:** The voter keeps its older snapshots, which lack the latest changes.
             * **Action:** Free some space, or disable snapshots with `--keep-snapshots 0`. The node retries every \
             minute.
             """
         case .clock:
             """
-            * **Cause:** The clocks of two hosts differ by more than 30 seconds, or a clock is set before 2025. Clocks \
-            that are all equally wrong are otherwise not detected.
-            * **Impact:** Forwarding and changes continue. With three or more hosts, the majority overrules one wrong \
-            clock. Otherwise, access keys, tokens and certificates may expire early or late.
+            * **Cause:** The clocks of two hosts differ by more than 30 seconds, or a clock is set before 2025. \
+            Selvage can't otherwise detect that all clocks are wrong by the same amount.
+            * **Impact:** Forwarding and changes continue. With three or more hosts, the cluster uses the majority's \
+            time, so it tolerates one wrong clock. In other cases, access keys, tokens and certificates may expire \
+            early or late.
             * **Action:** Correct the clock, and enable NTP with `timedatectl set-ntp true`.
             """
         case .certificates:
@@ -137,9 +146,11 @@ extension Alarm.Kind {
             """
         case .secrets:
             """
-            * **Cause:** This version never raises it. The kind appears only as a metric label, with the value 0.
+            * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
+            with the value 0.
             * **Impact:** None.
-            * **Action:** Monitor `removed-authority`, `removed-passwords` and `datagrams` instead.
+            * **Action:** To detect exposed or missing secrets, monitor the `removed-authority`, `removed-passwords` \
+            and `datagrams` alarms instead.
             """
         case .removedAuthority:
             """
@@ -151,100 +162,108 @@ extension Alarm.Kind {
             """
         case .removedPasswords:
             """
-            * **Cause:** BGP passwords that a removed node knew are still in use. Nodes that were removed before the \
-            upgrade to 0.4 was finished aren't covered.
+            * **Cause:** BGP passwords that a removed node knew are still in use. The alarm doesn't cover nodes that \
+            were removed before the upgrade to 0.4 was finished.
             * **Impact:** Anyone with that node's disk can read the passwords.
             * **Action:** Set new passwords on the BGP peers and in the manifest, then run `selvage apply`.
             """
         case .job:
             """
-            * **Cause:** A background [controller](../how-to/monitoring.md) fails four times in a row, or one pass \
-            exceeds its timeout (2 minutes for most controllers, otherwise 6 seconds to 1 hour).
+            * **Cause:** A background [controller](../how-to/monitoring.md) (a reconciliation loop in the node) fails \
+            four times in a row, or one pass exceeds its timeout (2 minutes for most controllers, otherwise 6 seconds \
+            to 1 hour).
             * **Impact:** The work of the named controller is delayed. The rest of the node keeps running.
             * **Action:** Fix the reported error; the node keeps retrying. If the controller is stuck, check the disk, \
             then run `systemctl restart selvage`.
             """
         case .host:
             """
-            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. The \
-            subject `saved` means that the host's saved nftables ruleset contains Selvage's netdev tables.
+            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. If the \
+            alarm names `saved`, the host's saved nftables ruleset contains Selvage's netdev tables.
             * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. Saved \
             tables can make the host boot without its firewall.
             * **Action:** Configure the other program to ignore [Selvage's objects](../concepts/host-networking.md). \
-            Remove saved tables with the command in the message.
+            Remove saved tables with the command in the alarm's message.
             """
         case .datapath:
             """
-            * **Cause:** This version never raises it. The kind appears only as a metric label, with the value 0.
+            * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
+            with the value 0.
             * **Impact:** None.
-            * **Action:** Monitor `host` instead, which reports damage to the datapath.
+            * **Action:** Monitor the `host` alarm instead, which reports damage to the datapath.
             """
         case .legs:
             """
-            * **Cause:** A host attachment can't be set up, its subnet or route overlaps a network that the host uses, \
-            or its route has no gateway. Also raised when the host's network configuration can't be applied, for \
-            example because `nft` hangs.
-            * **Impact:** The attachment or route is unavailable. After a general failure, host attachments, host \
-            egress and published ports aren't updated.
+            * **Cause:** The node can't set up the host's own interface in a virtual network (a host attachment), the \
+            attachment's subnet or route overlaps a network that the host uses, or its route has no gateway. The alarm \
+            also appears when the host's network configuration can't be applied, for example because `nft` hangs.
+            * **Impact:** The attachment or route is unavailable. If the whole configuration can't be applied, the \
+            node stops updating host attachments, SNAT for workloads and port forwarding.
             * **Action:** Choose another subnet or route, fix the reported error, or find the program that blocks \
             nftables.
             """
         case .outside:
             """
-            * **Cause:** [Host egress](../how-to/internet-access.md) or a shared NIC fails: the host lacks a default \
-            route or the NIC, the kernel can't share NICs, a probe finds a routing problem, or a router's workloads \
-            have too many connections.
+            * **Cause:** Workloads can't reach external networks through SNAT on their host \
+            ([host egress](../how-to/internet-access.md)) or through a NIC shared with the host. Either the host lacks \
+            a default route or the NIC, the kernel can't share NICs, a probe finds a routing problem, or a router's \
+            workloads have too many connections.
             * **Impact:** Workloads can't open external connections through this host. Overlay traffic continues.
             * **Action:** Fix the host's routes or interfaces. Shared NICs need Linux 5.16 or later. For too many \
             connections, find the workload with `conntrack -L`, or raise `net.netfilter.nf_conntrack_max`.
             """
         case .published:
             """
-            * **Cause:** A [published port](../how-to/internet-access.md) is already used by a server on the host, the \
-            node or another published port; its workload is missing or has no usable address or route; or no host has \
-            its address.
+            * **Cause:** A [published port](../how-to/internet-access.md) (a host port forwarded to a workload) is \
+            already used by a server on the host, the node or another published port. The alarm also appears if the \
+            target workload is missing or has no usable address or route, or if no host has the address on which the \
+            port is published.
             * **Impact:** That port isn't forwarded. Other ports and the host's own server keep working.
             * **Action:** Publish another port or address, start the workload, or link its bridge to the router.
             """
         case .firewall:
             """
-            * **Cause:** The host's firewall drops the node's probes for host egress or a published port. Probes run \
-            periodically, and after each change to nftables, routing rules or interfaces.
+            * **Cause:** The host's firewall drops the probe packets with which the node tests workloads' outbound \
+            access through SNAT (host egress) or a host port forwarded to a workload. Probes run periodically, and \
+            after each change to nftables, routing rules or interfaces.
             * **Impact:** The firewall drops the corresponding workload traffic too. Overlay traffic continues.
-            * **Action:** Run the commands in the message, and add them to your saved rules. If the drop is intended, \
-            put `selvage-intended` in the rule's comment.
+            * **Action:** Run the commands in the alarm's message, and add them to your saved rules. If the drop is \
+            intended, put `selvage-intended` in the rule's comment.
             """
         case .collector:
             """
-            * **Cause:** A container's interface is gone, and the node can't release its stale port.
+            * **Cause:** A container's interface is gone, and the node can't release the virtual network port that the \
+            container used.
             * **Impact:** The port and its addresses stay allocated.
             * **Action:** Fix the reported error, and delete the port with `selvage delete port`.
             """
         case .hostBridge:
             """
-            * **Cause:** A [host bridge](../how-to/host-bridges.md) can't be created, is already used by the host, or \
-            contains an interface that isn't a guest's. Also raised when a guest can't be identified, duplicates \
-            another guest, or has a port that can't be created, connected or released.
+            * **Cause:** A Linux bridge through which a hypervisor connects its guests to Selvage (a \
+            [host bridge](../how-to/host-bridges.md)) can't be created, is already used by the host, or contains an \
+            interface that doesn't belong to a guest. The alarm also appears when a guest can't be identified, has the \
+            same identity as another guest, or has a port that can't be created, connected or released.
             * **Impact:** The named bridge or guest has no connectivity, or a stale port remains.
             * **Action:** Depending on the message, choose an unused bridge name, remove the interface, load the \
             kernel modules, repair the hypervisor's service, or give each guest its own UUID.
             """
         case .translatedSources:
             """
-            * **Cause:** The node can't save the learned addresses of [hosts behind NAT](../how-to/underlay.md).
+            * **Cause:** The node can't save the public tunnel addresses that it has learned for \
+            [hosts behind NAT](../how-to/underlay.md).
             * **Impact:** The node has to learn these addresses again after a restart.
             * **Action:** Check the disk of the data directory.
             """
         case .tunnels:
             """
-            * **Cause:** A tunnel has been down for 3 seconds in either direction, the remote node has been stopped \
-            for 5 seconds, or only small probes have arrived for 6 seconds.
+            * **Cause:** A tunnel to another host has been down for 3 seconds in either direction, the remote node has \
+            been stopped for 5 seconds, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
             * **Impact:** Traffic to that host fails unless a tunnel over another NIC works, and load balancers use \
             other pool members. A stopped node affects new connections; a low MTU affects only large packets.
             * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the node \
-            responds, open UDP port 4789 (VXLAN), IP protocol 47 (GRE) or UDP port 7422 (encryption). For large \
-            packets, raise the underlay MTU or lower the zone's `mtu`. If the host has moved, \
-            [renumber](../how-to/renumbering.md) it.
+            responds, open UDP port 4789 (VXLAN), IP protocol 47 (GRE) or UDP port 7422 (encryption). If large packets \
+            are lost, raise the underlay MTU or lower the tunnel zone's `mtu`. If the host has moved, \
+            [register its new address](../how-to/renumbering.md).
             """
         case .keys:
             """
@@ -256,45 +275,48 @@ extension Alarm.Kind {
             """
         case .encryption:
             """
-            * **Cause:** Switching a zone's [encryption](../how-to/encryption.md) on or off has waited more than 5 \
-            seconds for a host. The leader raises this alarm.
+            * **Cause:** Switching [encryption](../how-to/encryption.md) on or off for a tunnel zone (a group of hosts \
+            connected by tunnels) has waited more than 5 seconds for a host. The leader raises this alarm.
             * **Impact:** The existing tunnels keep working, but hosts may send or accept unencrypted packets.
             * **Action:** Start the host or open the port that the message names. The rollout then resumes.
             """
         case .expectation:
             """
-            * **Cause:** An [expectation](../how-to/reachability.md) is violated, possibly because a host is down, or \
-            can't be decided. Up to four are reported per tenant.
+            * **Cause:** An [expectation](../how-to/reachability.md) (a stored assertion that certain traffic is \
+            allowed or blocked) is violated, possibly because a host is down. The alarm also appears if an expectation \
+            is undecided: Selvage can neither prove nor disprove it. Up to four expectations are reported per tenant.
             * **Impact:** Reachability differs from what was declared. An undecided expectation isn't fully enforced.
             * **Action:** Restore the host, or check rules, routes and pool members; `selvage history --all` lists \
             changes. If the expectation is undecided, name fewer ports in it or remove it.
             """
         case .trial:
             """
-            * **Cause:** A change made with `--confirm` wasn't confirmed in time, and the leader can't roll it back.
+            * **Cause:** A configuration change made with `--confirm` should roll back automatically because it wasn't \
+            confirmed in time, but the Raft leader can't roll it back.
             * **Impact:** The [unconfirmed change](../how-to/history.md) stays in effect. The leader retries every 2 \
             to 30 seconds.
             * **Action:** Undo the later changes that conflict with it, or keep it with `selvage confirm REVISION`.
             """
         case .datagrams:
             """
-            * **Cause:** Connection state can't be replicated to or from another node over UDP for several seconds, \
-            because the port is blocked or a node lacks the encryption secret.
+            * **Cause:** Connection tracking state can't be replicated to or from another node over UDP for several \
+            seconds, because the port is blocked or a node lacks the key that encrypts this replication.
             * **Impact:** Replication falls back to TLS. If that fails too, connections through security groups and \
             NAT may fail.
-            * **Action:** Open UDP and TCP port 7420 in both directions. To receive the secret, a node needs a leader \
-            and a writable disk.
+            * **Action:** Open UDP and TCP port 7420 in both directions. To receive the key, a node needs contact with \
+            the Raft leader and a writable disk.
             """
         case .uplinks:
             """
-            * **Cause:** The node can't start the routing daemon of an [uplink](../how-to/bgp.md).
+            * **Cause:** The node can't start the routing daemon of an [uplink](../how-to/bgp.md) (a router port with \
+            BGP peers).
             * **Impact:** The uplink has no BGP sessions, so it neither advertises nor learns routes.
             * **Action:** Run `selvage bgp status`, and fix the reported error.
             """
         case .withdrawn:
             """
-            * **Cause:** A host with an [uplink](../how-to/bgp.md) has lost all its tunnels or the Raft leader, and \
-            the router has a redundant gateway on another host.
+            * **Cause:** A host with an [uplink](../how-to/bgp.md) (a router port with BGP peers) has lost all its \
+            tunnels or the Raft leader, and the router has a redundant gateway on another host.
             * **Impact:** The uplink withdraws its routes or advertises them only as a last resort, so other uplinks \
             take its traffic.
             * **Action:** Check `selvage bgp status`, `selvage tunnels` and `selvage cluster status`. Repair the \
@@ -302,17 +324,19 @@ extension Alarm.Kind {
             """
         case .segment:
             """
-            * **Cause:** Another host has the active port for the routers of an [Ethernet \
-            segment](../how-to/l2-gateway.md), and the tunnel to that host is down. In a partition, the larger side \
-            keeps the routers.
-            * **Impact:** Workloads on this side can't reach the physical network through routers. Each side still \
-            serves its bridged workloads.
+            * **Cause:** Several hosts are L2 gateways to one physical network (an \
+            [Ethernet segment](../how-to/l2-gateway.md)), but only one forwards the virtual routers' traffic to it. \
+            The tunnel from this host to that host is down. In a partition, the larger side forwards the routers' \
+            traffic.
+            * **Impact:** Workloads on this host's side of the partition can't reach the physical network through \
+            routers. Each side still bridges its own workloads to that network.
             * **Action:** Repair the tunnel to the named host.
             """
         case .services:
             """
-            * **Cause:** The interface of a [service function](../how-to/service-chaining.md) or an [Ethernet \
-            segment](../how-to/l2-gateway.md) port on this host is missing, down or otherwise unusable.
+            * **Cause:** The interface of a [service function](../how-to/service-chaining.md) (such as an inline \
+            firewall) or of a [redundant L2 gateway](../how-to/l2-gateway.md) port on this host is missing, down or \
+            otherwise unusable.
             * **Impact:** The port is marked down and passes no traffic.
             * **Action:** Check the named interface and its physical link.
             """
@@ -330,42 +354,45 @@ extension Alarm.Kind {
             """
         case .ports:
             """
-            * **Cause:** The host needs more SNAT ports for a router's address, and no port block is left to lease.
+            * **Cause:** Hosts share a router's SNAT address by leasing ranges of its source ports. This host needs \
+            more source ports, but all ranges are already leased.
             * **Impact:** New connections that need SNAT may fail. Existing connections keep their ports.
             * **Action:** Give the SNAT rule more addresses or a wider port range.
             """
         case .pool:
             """
-            * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable member in its VIP's address \
-            family: members are missing, draining, set down, at weight 0, failing health checks or on unreachable \
-            hosts. VIP objects don't raise this. Also raised when selectors reach 1024 members in a pool or 16,384 in \
-            a tenant.
-            * **Impact:** New connections are refused, and uplinks withdraw a VIP that they advertise through `each`. \
-            At a limit, additional workloads receive no connections.
-            * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a limit, select fewer \
-            workloads.
+            * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
+            VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
+            checks or on unreachable hosts. VIPs defined as separate VIP objects don't raise this alarm. The alarm \
+            also appears when selectors, which add matching workloads to pools, reach the limit of 1024 members in a \
+            pool or 16,384 in a tenant.
+            * **Impact:** New connections are refused, and BGP uplinks withdraw the VIP if they advertise it as an \
+            individual route (`each`). At a member limit, additional workloads receive no connections.
+            * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a member limit, select \
+            fewer workloads.
             """
         case .vip:
             """
-            * **Cause:** The host can't [announce a VIP](../how-to/external-vips.md) on its LAN or through BGP, a \
-            `hostBgp` session is down, or a health port can't be opened. A host is limited to 4096 announced addresses \
-            and 1024 health ports.
+            * **Cause:** The host can't [announce a VIP](../how-to/external-vips.md) on its LAN or through BGP, one of \
+            the host's own BGP sessions (`hostBgp`) is down, or the host can't open a health port, where external load \
+            balancers check whether it serves a VIP. A host is limited to 4096 announced addresses and 1024 health \
+            ports.
             * **Impact:** That address or health port may be unreachable on this host. Other hosts and VIPs keep \
             working.
             * **Action:** Depending on the message, check `selvage bgp status`, free the port or change `healthPort`, \
-            let VIPs share addresses, or exclude a host with a routed underlay from the VIP's hosts.
+            let VIPs share addresses, or exclude a host with a routed underlay from the hosts that announce the VIP.
             """
         case .monitors:
             """
-            * **Cause:** The node can't start the [health checks](../how-to/load-balancing.md) for the pools of a \
-            router.
+            * **Cause:** The node can't start the [health checks](../how-to/load-balancing.md) for the load balancer \
+            pools of a router.
             * **Impact:** This host doesn't detect failures or recoveries of those pool members.
             * **Action:** Fix the reported error. The node keeps retrying.
             """
         case .monitorPorts:
             """
-            * **Cause:** The cluster rejects a change to the router port from which [health \
-            checks](../how-to/load-balancing.md) are sent.
+            * **Cause:** The cluster rejects a change to the router port from which load balancer \
+            [health checks](../how-to/load-balancing.md) are sent.
             * **Impact:** Pool members behind that router aren't checked. Other routers are unaffected.
             * **Action:** Fix the reported error. The leader keeps retrying.
             """
@@ -377,8 +404,9 @@ extension Alarm.Kind {
             """
         case .neutron:
             """
-            * **Cause:** The [Neutron driver's](../how-to/neutron.md) last comparison left a difference, or no \
-            comparison has finished for three intervals. All nodes raise this alarm.
+            * **Cause:** The [Neutron driver](../how-to/neutron.md) periodically compares Neutron's resources with \
+            Selvage's copy. The last comparison found a difference that it couldn't repair, or no comparison has \
+            finished for three intervals. All nodes raise this alarm.
             * **Impact:** Forwarding uses the last copy of Neutron's resources, so deleted rules may still allow \
             traffic.
             * **Action:** Read Neutron's log, and change or delete the rejected resource. Check that \
@@ -394,21 +422,21 @@ extension Alarm.Kind {
             """
         case .kubernetes:
             """
-            * **Cause:** The leader has failed to sync with a tenant's Kubernetes API server for 10 seconds, or can't \
-            create the objects that all pods and Services need. A response over 32 MiB or a watch event over 16 MiB \
-            also fails the sync.
+            * **Cause:** The Raft leader has failed to sync with a tenant's Kubernetes API server for 10 seconds, or \
+            can't create the objects that all pods and Services need. A response over 32 MiB or a watch event over 16 \
+            MiB also fails the sync.
             * **Impact:** Running pods and Services keep working. New pods wait.
             * **Action:** Check the API server, the credentials and their permissions, or fix the reported error.
             """
         case .kubernetesNode:
             """
-            * **Cause:** For 10 seconds, the leader has failed to apply a [Helm chart \
-            value](../how-to/kubernetes-operation.md), keep the cluster's members in sync with the Kubernetes Nodes, \
-            replace the CA or finish an upgrade.
-            * **Impact:** That task waits. An invalid value also blocks changes to other values, but new Nodes are \
-            still added to `reach`.
-            * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and \
-            `apiServer`, or remove references to a deleted host.
+            * **Cause:** For 10 seconds, the Raft leader has failed to apply a \
+            [Helm chart value](../how-to/kubernetes-operation.md), keep Selvage's cluster members in sync with the \
+            Kubernetes Nodes, replace the CA or finish an upgrade.
+            * **Impact:** The failed task is delayed. An invalid value also blocks changes to other values, but new \
+            Nodes are still added to the router's `reach` list, which lets pods connect to them.
+            * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and the \
+            `apiServer` value, or remove references to a deleted host.
             """
         }
     }
