@@ -45,8 +45,9 @@ extension Alarm.Kind {
             """
         case .clone:
             """
-            * **Cause:** Another host runs a node with the same ID, usually after a disk was cloned. The alarm appears \
-            on the copy; the original is the host at the node's recorded address.
+            * **Cause:** Another host runs a node with the same ID, usually after a disk was cloned. The cluster \
+            treats the node at the address registered for that ID as the original, and the other node as a copy. The \
+            alarm appears on the copy.
             * **Impact:** The cluster rejects the copy. However, if you \
             [register the copy's address](../how-to/renumbering.md) while the original is off, the cluster assumes \
             that the original has moved there.
@@ -72,17 +73,18 @@ extension Alarm.Kind {
         case .introduction:
             """
             * **Cause:** The cluster rejects an update of this node's entry in the list of cluster members.
-            * **Impact:** The cluster has an outdated record of the node's software version, its certificate or how \
-            often it has started.
+            * **Impact:** The cluster has an outdated record of the node's software version, certificate or restart \
+            count.
             * **Action:** Follow the remedy in the alarm's message. The node retries every 30 seconds.
             """
         case .address:
             """
-            * **Cause:** The IP address that the host used for cluster or tunnel traffic has been missing from the \
-            host for 2 seconds, or the host connects from a new address that the cluster can't switch to \
-            automatically. The alarm also appears if a manual address change can't be stored, for example because no \
-            leader reaches the node or another node has the address.
-            * **Impact:** The host may be isolated. Forwarding continues within it and between the other hosts.
+            * **Cause:** The host lost its IP address for cluster or tunnel traffic at least 2 seconds ago, or it \
+            connects from a new address that the cluster can't register automatically. The alarm also appears if a \
+            manual address change can't be stored, for example because no leader reaches the node or another node has \
+            the address.
+            * **Impact:** The host may be isolated. Its workloads still reach each other, and traffic between the \
+            other hosts continues.
             * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. Otherwise, \
             restore the address, or stop the node and [register the new addresses](../how-to/renumbering.md) of all \
             hosts that moved. If no leader reaches the node, start the other nodes and check the firewalls.
@@ -90,8 +92,9 @@ extension Alarm.Kind {
         case .disk:
             """
             * **Cause:** Less than 64 MiB is free in the data directory. The node checks every 2 seconds.
-            * **Impact:** Writes may soon fail, which raises the `unwritable` alarm. Until then, a voter still counts \
-            as healthy when Selvage calculates how many voters can fail, because its log has preallocated space.
+            * **Impact:** Writes may soon fail, which raises the `unwritable` alarm. The Raft log has preallocated \
+            space, so until writes fail, a voter that is low on space doesn't reduce the cluster's reported failure \
+            tolerance.
             * **Action:** Free some disk space.
             """
         case .unwritable:
@@ -120,10 +123,10 @@ extension Alarm.Kind {
         case .clock:
             """
             * **Cause:** The clocks of two hosts differ by more than 30 seconds, or a clock is set before 2025. \
-            Selvage can't otherwise detect that all clocks are wrong by the same amount.
+            If all clocks agree on a wrong time in 2025 or later, Selvage can't detect the error.
             * **Impact:** Forwarding and changes continue. With three or more hosts, the cluster uses the majority's \
-            time, so it tolerates one wrong clock. In other cases, access keys, tokens and certificates may expire \
-            early or late.
+            time, so it tolerates one wrong clock. With fewer hosts or more wrong clocks, access keys, tokens and \
+            certificates may expire early or late.
             * **Action:** Correct the clock, and enable NTP with `timedatectl set-ntp true`.
             """
         case .certificates:
@@ -178,10 +181,11 @@ extension Alarm.Kind {
             """
         case .host:
             """
-            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. If the \
-            alarm names `saved`, the host's saved nftables ruleset contains Selvage's netdev tables.
-            * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. Saved \
-            tables can make the host boot without its firewall.
+            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. An alarm \
+            marked `saved` has a different cause: Selvage's netdev tables were saved in the nftables ruleset that the \
+            host loads at boot.
+            * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. If the \
+            saved ruleset contains Selvage's tables, the host may boot without its firewall.
             * **Action:** Configure the other program to ignore [Selvage's objects](../concepts/host-networking.md). \
             Remove saved tables with the command in the alarm's message.
             """
@@ -205,27 +209,27 @@ extension Alarm.Kind {
         case .outside:
             """
             * **Cause:** Workloads can't reach external networks through SNAT on their host \
-            ([host egress](../how-to/internet-access.md)) or through a NIC shared with the host. Either the host lacks \
-            a default route or the NIC, the kernel can't share NICs, a probe finds a routing problem, or a router's \
-            workloads have too many connections.
+            ([host egress](../how-to/internet-access.md)) or through a NIC shared with the host. The possible reasons \
+            are a missing default route, a missing NIC, a kernel that can't share NICs, a routing problem found by the \
+            node's probes, or too many connections from one router's workloads.
             * **Impact:** Workloads can't open external connections through this host. Overlay traffic continues.
             * **Action:** Fix the host's routes or interfaces. Shared NICs need Linux 5.16 or later. For too many \
             connections, find the workload with `conntrack -L`, or raise `net.netfilter.nf_conntrack_max`.
             """
         case .published:
             """
-            * **Cause:** A [published port](../how-to/internet-access.md) (a host port forwarded to a workload) is \
-            already used by a server on the host, the node or another published port. The alarm also appears if the \
-            target workload is missing or has no usable address or route, or if no host has the address on which the \
-            port is published.
+            * **Cause:** A [published port](../how-to/internet-access.md) (a host port forwarded to a workload) \
+            conflicts with another published port, or with a port that Selvage or another server on the host already \
+            uses. The alarm also appears if the target workload is missing or has no usable address or route, or if no \
+            host has the address on which the port is published.
             * **Impact:** That port isn't forwarded. Other ports and the host's own server keep working.
             * **Action:** Publish another port or address, start the workload, or link its bridge to the router.
             """
         case .firewall:
             """
-            * **Cause:** The host's firewall drops the probe packets with which the node tests workloads' outbound \
-            access through SNAT (host egress) or a host port forwarded to a workload. Probes run periodically, and \
-            after each change to nftables, routing rules or interfaces.
+            * **Cause:** The host's firewall drops the node's probe packets. These probes test two paths: outbound \
+            from workloads through SNAT (host egress), and inbound to workloads through port forwarding. Probes run \
+            periodically, and after each change to nftables, routing rules or interfaces.
             * **Impact:** The firewall drops the corresponding workload traffic too. Overlay traffic continues.
             * **Action:** Run the commands in the alarm's message, and add them to your saved rules. If the drop is \
             intended, put `selvage-intended` in the rule's comment.
@@ -258,8 +262,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A tunnel to another host has been down for 3 seconds in either direction, the remote node has \
             been stopped for 5 seconds, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
-            * **Impact:** Traffic to that host fails unless a tunnel over another NIC works, and load balancers use \
-            other pool members. A stopped node affects new connections; a low MTU affects only large packets.
+            * **Impact:** Traffic to that host fails unless a tunnel over another NIC works. Load balancers use \
+            backends on other hosts. If only the remote node process is stopped, new connections are affected. If only \
+            full-size probes are lost, the MTU is too low, and small packets still pass.
             * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the node \
             responds, open UDP port 4789 (VXLAN), IP protocol 47 (GRE) or UDP port 7422 (encryption). If large packets \
             are lost, raise the underlay MTU or lower the tunnel zone's `mtu`. If the host has moved, \
@@ -316,18 +321,18 @@ extension Alarm.Kind {
         case .withdrawn:
             """
             * **Cause:** A host with an [uplink](../how-to/bgp.md) (a router port with BGP peers) has lost all its \
-            tunnels or the Raft leader, and the router has a redundant gateway on another host.
+            tunnels or can't reach the Raft leader, and another host is also a gateway for the same router.
             * **Impact:** The uplink withdraws its routes or advertises them only as a last resort, so other uplinks \
             take its traffic.
             * **Action:** Check `selvage bgp status`, `selvage tunnels` and `selvage cluster status`. Repair the \
-            network, open the tunnel port and TCP port 7420, or start the other hosts.
+            network, allow tunnel traffic and TCP port 7420 through the firewall, or start the other hosts.
             """
         case .segment:
             """
             * **Cause:** Several hosts are L2 gateways to one physical network (an \
-            [Ethernet segment](../how-to/l2-gateway.md)), but only one forwards the virtual routers' traffic to it. \
-            The tunnel from this host to that host is down. In a partition, the larger side forwards the routers' \
-            traffic.
+            [Ethernet segment](../how-to/l2-gateway.md)), and this host has lost its tunnel to the one gateway that \
+            forwards the virtual routers' traffic to that network. If the hosts are partitioned, a gateway on the \
+            larger side has that role.
             * **Impact:** Workloads on this host's side of the partition can't reach the physical network through \
             routers. Each side still bridges its own workloads to that network.
             * **Action:** Repair the tunnel to the named host.
@@ -363,9 +368,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
             VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
-            checks or on unreachable hosts. VIPs defined as separate VIP objects don't raise this alarm. The alarm \
-            also appears when selectors, which add matching workloads to pools, reach the limit of 1024 members in a \
-            pool or 16,384 in a tenant.
+            checks or on unreachable hosts. This applies to the VIPs in a router's `vips` list, but not to standalone \
+            VIP objects. The alarm also appears when pools that select their members automatically reach the limit of \
+            1024 members per pool or 16,384 per tenant.
             * **Impact:** New connections are refused, and BGP uplinks withdraw the VIP if they advertise it as an \
             individual route (`each`). At a member limit, additional workloads receive no connections.
             * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a member limit, select \
@@ -379,8 +384,9 @@ extension Alarm.Kind {
             ports.
             * **Impact:** That address or health port may be unreachable on this host. Other hosts and VIPs keep \
             working.
-            * **Action:** Depending on the message, check `selvage bgp status`, free the port or change `healthPort`, \
-            let VIPs share addresses, or exclude a host with a routed underlay from the hosts that announce the VIP.
+            * **Action:** If a session is down, check `selvage bgp status`. If the health port is in use, free it or \
+            change `healthPort`. At the address limit, let VIPs share addresses. If the host already uses BGP for a \
+            routed underlay, announce the VIP only from other hosts.
             """
         case .monitors:
             """
@@ -433,8 +439,9 @@ extension Alarm.Kind {
             * **Cause:** For 10 seconds, the Raft leader has failed to apply a \
             [Helm chart value](../how-to/kubernetes-operation.md), keep Selvage's cluster members in sync with the \
             Kubernetes Nodes, replace the CA or finish an upgrade.
-            * **Impact:** The failed task is delayed. An invalid value also blocks changes to other values, but new \
-            Nodes are still added to the router's `reach` list, which lets pods connect to them.
+            * **Impact:** The failed task is delayed. While one Helm value is invalid, changes to the other values \
+            aren't applied either. Pods can still connect to new Nodes, because Selvage keeps adding Nodes to the \
+            router's `reach` list.
             * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and the \
             `apiServer` value, or remove references to a deleted host.
             """
