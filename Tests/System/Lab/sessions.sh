@@ -63,7 +63,7 @@ if [ "${DAEMON:-bird}" = frr ]; then
 fi
 told '^100.64.2.1 .*limit' "a limit that was hit is not told"
 others 3
-good; told '^100.64.2.1 *65100 *established' "a session that was ended by its limit is not there again without one"
+good; told '^100.64.2.1 *65100 *established .* up ' "a session that was ended by its limit is not there again without one"
 
 status --json >"$work/before"
 # The operator's own part of the configuration: one that is none is left out, one that is right does what it says.
