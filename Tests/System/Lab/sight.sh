@@ -117,7 +117,7 @@ done
 pries() { at h2 python3 "$work/prying.py" 192.0.2.2 "$work/ca.pem" "$work/$1.key"; }
 quietly pries acme || fail "an answer tells of another tenant"
 prints 'AssertionError: SELVAGE_SEED' pries viewer || fail "the search doesn't find what a viewer sees"
-prints 'may not' as viewer capture vm1 --seconds 1 || fail "a viewer may capture"
+prints 'is read-only' as viewer capture vm1 --seconds 1 || fail "a viewer may capture"
 
 chosen() { at h2 env XDG_CONFIG_HOME="$work" "$selvage" "$@"; }
 quietly chosen use --server 192.0.2.2 --ca "$work/ca.pem" --access-key "$work/acme.key" || fail use
