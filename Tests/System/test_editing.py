@@ -163,3 +163,13 @@ def test_a_viewer_is_told_that_it_is_read_only(selvage, cluster):
     with pytest.raises(Refused) as error:
         cluster.run("create", "bridge", "shop/lan", *map(str, cluster.remote_options("n1", "viewer")))
     assert "is read-only (role viewer)" in error.value.text
+
+
+def test_an_alias_needs_the_permission_of_its_key(selvage, cluster):
+    selvage("apply shop.yaml")
+    before, options = selvage("export"), [*map(str, cluster.remote_options("n1", "tenant:shop"))]
+    for line in "set tenant shop timeouts.udp=9", "set tenant shop limits.natMappings=9", "set port box host=n1 nic=eth7":
+        with pytest.raises(Refused) as error:
+            cluster.run(*line.split(), *options)
+        assert re.search("operator|may not", error.value.text), error.value.text
+    assert selvage("export") == before

@@ -18,7 +18,11 @@ struct ListEditor {
     /// Adding an item that the list has already changes nothing, so scripts can repeat themselves.
     func adding(_ given: [Value], to list: Value?, before id: String?) throws -> Value? {
         if key.shape == .map {
-            return merging(Value(.object(given.flatMap { scope.reading.members($0, scope.object) })), into: list)
+            // The last value of a name wins. Resolving aliases would take quadratic time with repeated names.
+            var seen: Set<String> = []
+            let entries = given.flatMap { scope.reading.members($0, scope.object) }
+            let unique: [Value.Member] = entries.reversed().filter { seen.insert($0.key).inserted }.reversed()
+            return merging(Value(.object(unique)), into: list)
         }
         var items = list?.items ?? []
         guard let position = id.map(items.index(ofID:)) ?? items.count else { throw noItem(id ?? "") }
