@@ -39,18 +39,19 @@ extension Alarm.Kind {
             * **Impact:** The node stays out of elections until it has caught up or reached all other voters, and may \
             restart itself once. A sole voter with a damaged log loses the changes that weren't yet in `state.db`, and \
             shows the alarm for an hour.
-            * **Action:** Start the other voters and wait. If they are permanently lost, run `selvage cluster recover` \
-            on the node with the longest log. If the leader is older than 0.4, run `selvage cluster transfer` to \
-            change leaders. On a sole voter, check the disk and apply your manifests again.
+            * **Action:** Start the other voters and wait. If the Raft leader runs a Selvage version older than 0.4, \
+            waiting may not be enough: change leaders with `selvage cluster transfer`. If the other voters are \
+            permanently lost, run `selvage cluster recover` on the node with the longest log. On a sole voter, check \
+            the disk and apply your manifests again.
             """
         case .clone:
             """
             * **Cause:** Another host runs a node with the same ID, usually after a disk was cloned. The cluster \
             treats the node at the address registered for that ID as the original, and the other node as a copy. The \
             alarm appears on the copy.
-            * **Impact:** The cluster rejects the copy. However, if you \
-            [register the copy's address](../how-to/renumbering.md) while the original is off, the cluster assumes \
-            that the original has moved there.
+            * **Impact:** The cluster rejects the copy. Don't [register the copy's address](../how-to/renumbering.md) \
+            while the original is off: the cluster would assume that the original has moved, and accept the copy in \
+            its place.
             * **Action:** Run `systemctl disable --now selvage` on the copy.
             """
         case .stopped:
@@ -80,9 +81,9 @@ extension Alarm.Kind {
         case .address:
             """
             * **Cause:** The host lost its IP address for cluster or tunnel traffic at least 2 seconds ago, or it \
-            connects from a new address that the cluster can't register automatically. The alarm also appears if a \
-            manual address change can't be stored, for example because no leader reaches the node or another node has \
-            the address.
+            connects from a new address that the cluster can't register automatically. The alarm also appears if you \
+            gave the node a new address with `selvage cluster renumber`, but the cluster can't record it. For example, \
+            the Raft leader can't reach the node, or another node already has that address.
             * **Impact:** The host may be isolated. Its workloads still reach each other, and traffic between the \
             other hosts continues.
             * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. Otherwise, \
@@ -92,9 +93,9 @@ extension Alarm.Kind {
         case .disk:
             """
             * **Cause:** Less than 64 MiB is free in the data directory. The node checks every 2 seconds.
-            * **Impact:** Writes may soon fail, which raises the `unwritable` alarm. The Raft log has preallocated \
-            space, so until writes fail, a voter that is low on space doesn't reduce the cluster's reported failure \
-            tolerance.
+            * **Impact:** Writes may soon fail, which raises the `unwritable` alarm. Until then, the node keeps \
+            storing changes, because its Raft log has preallocated space. It therefore still counts as healthy when \
+            Selvage calculates how many voters can fail.
             * **Action:** Free some disk space.
             """
         case .unwritable:
@@ -144,14 +145,15 @@ extension Alarm.Kind {
             * **Impact:** After expiry, API clients are rejected and no host can join. Forwarding, changes and local \
             commands keep working.
             * **Action:** Check the clocks, then run `selvage cluster certs --rotate` on a voter. If the CA expired \
-            during a rotation, start or remove the nodes that are down, and add `--grace-days 0`. Renew client \
-            certificates with `selvage cluster certs --issue NAME`.
+            during an unfinished rotation, first start or remove the nodes that are down. Then run \
+            `selvage cluster certs --rotate --grace-days 0`, which retires the old CA without a grace period. Renew \
+            client certificates with `selvage cluster certs --issue NAME`.
             """
         case .secrets:
             """
             * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
             with the value 0.
-            * **Impact:** None.
+            * **Impact:** None. The exit status below would apply only if the alarm were raised.
             * **Action:** To detect exposed or missing secrets, monitor the `removed-authority`, `removed-passwords` \
             and `datagrams` alarms instead.
             """
@@ -181,11 +183,11 @@ extension Alarm.Kind {
             """
         case .host:
             """
-            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. An alarm \
-            marked `saved` has a different cause: Selvage's netdev tables were saved in the nftables ruleset that the \
-            host loads at boot.
-            * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. If the \
-            saved ruleset contains Selvage's tables, the host may boot without its firewall.
+            * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. The \
+            alarm also appears if the nftables ruleset that the host loads at boot contains Selvage's `netdev` tables.
+            * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. Saved \
+            `netdev` tables name interfaces that don't exist at boot, so the whole ruleset may fail to load, leaving \
+            the host without a firewall.
             * **Action:** Configure the other program to ignore [Selvage's objects](../concepts/host-networking.md). \
             Remove saved tables with the command in the alarm's message.
             """
@@ -193,7 +195,7 @@ extension Alarm.Kind {
             """
             * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
             with the value 0.
-            * **Impact:** None.
+            * **Impact:** None. The exit status below would apply only if the alarm were raised.
             * **Action:** Monitor the `host` alarm instead, which reports damage to the datapath.
             """
         case .legs:
@@ -263,11 +265,12 @@ extension Alarm.Kind {
             * **Cause:** A tunnel to another host has been down for 3 seconds in either direction, the remote node has \
             been stopped for 5 seconds, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
             * **Impact:** Traffic to that host fails unless a tunnel over another NIC works. Load balancers use \
-            backends on other hosts. If only the remote node process is stopped, new connections are affected. If only \
-            full-size probes are lost, the MTU is too low, and small packets still pass.
-            * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the node \
-            responds, open UDP port 4789 (VXLAN), IP protocol 47 (GRE) or UDP port 7422 (encryption). If large packets \
-            are lost, raise the underlay MTU or lower the tunnel zone's `mtu`. If the host has moved, \
+            backends on other hosts. If the remote host is up but its node is stopped, new connections to its \
+            workloads may fail. If only full-size probes are lost, the MTU is too low, and small packets still pass.
+            * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the message \
+            says that the remote node responds, a firewall is dropping tunnel packets: open UDP port 4789 (VXLAN), IP \
+            protocol 47 (GRE) or UDP port 7422 (encryption). If large packets are lost, raise the underlay MTU or \
+            lower the tunnel zone's `mtu`. If the host has moved, \
             [register its new address](../how-to/renumbering.md).
             """
         case .keys:
@@ -330,9 +333,9 @@ extension Alarm.Kind {
         case .segment:
             """
             * **Cause:** Several hosts are L2 gateways to one physical network (an \
-            [Ethernet segment](../how-to/l2-gateway.md)), and this host has lost its tunnel to the one gateway that \
-            forwards the virtual routers' traffic to that network. If the hosts are partitioned, a gateway on the \
-            larger side has that role.
+            [Ethernet segment](../how-to/l2-gateway.md)). Only one of them forwards traffic from virtual routers to \
+            that network, and this host has lost its tunnel to that gateway. In a network partition, Selvage chooses \
+            that gateway from the larger side.
             * **Impact:** Workloads on this host's side of the partition can't reach the physical network through \
             routers. Each side still bridges its own workloads to that network.
             * **Action:** Repair the tunnel to the named host.
@@ -368,9 +371,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
             VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
-            checks or on unreachable hosts. This applies to the VIPs in a router's `vips` list, but not to standalone \
-            VIP objects. The alarm also appears when pools that select their members automatically reach the limit of \
-            1024 members per pool or 16,384 per tenant.
+            checks or on unreachable hosts. Only the VIPs in a router's `vips` list are checked for this alarm, so a \
+            VIP created as a separate object never raises it. The alarm also appears when pools that select their \
+            members automatically reach the limit of 1024 members per pool or 16,384 per tenant.
             * **Impact:** New connections are refused, and BGP uplinks withdraw the VIP if they advertise it as an \
             individual route (`each`). At a member limit, additional workloads receive no connections.
             * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a member limit, select \
@@ -378,15 +381,15 @@ extension Alarm.Kind {
             """
         case .vip:
             """
-            * **Cause:** The host can't [announce a VIP](../how-to/external-vips.md) on its LAN or through BGP, one of \
-            the host's own BGP sessions (`hostBgp`) is down, or the host can't open a health port, where external load \
-            balancers check whether it serves a VIP. A host is limited to 4096 announced addresses and 1024 health \
-            ports.
+            * **Cause:** The host can't [announce a VIP](../how-to/external-vips.md) on its LAN or through BGP, or a \
+            BGP session configured in `hostBgp` is down. The alarm also appears if the host can't listen on a health \
+            port. External load balancers query that port to learn whether the host serves a VIP. A host is limited to \
+            4096 announced addresses and 1024 health ports.
             * **Impact:** That address or health port may be unreachable on this host. Other hosts and VIPs keep \
             working.
             * **Action:** If a session is down, check `selvage bgp status`. If the health port is in use, free it or \
-            change `healthPort`. At the address limit, let VIPs share addresses. If the host already uses BGP for a \
-            routed underlay, announce the VIP only from other hosts.
+            change `healthPort`. At the address limit, let VIPs share addresses. A host with a routed underlay can't \
+            also use `hostBgp`, so announce the VIP only from other hosts.
             """
         case .monitors:
             """
@@ -440,8 +443,7 @@ extension Alarm.Kind {
             [Helm chart value](../how-to/kubernetes-operation.md), keep Selvage's cluster members in sync with the \
             Kubernetes Nodes, replace the CA or finish an upgrade.
             * **Impact:** The failed task is delayed. While one Helm value is invalid, changes to the other values \
-            aren't applied either. Pods can still connect to new Nodes, because Selvage keeps adding Nodes to the \
-            router's `reach` list.
+            aren't applied either. Pods can still connect to Kubernetes Nodes that join in the meantime.
             * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and the \
             `apiServer` value, or remove references to a deleted host.
             """
