@@ -95,13 +95,23 @@ class Site:
         lan.build(3)
         self.vms = [VM(lan, f"m{network}{host}", f"n{host}", network, 10 + host, leased=network + host == 3) for network in (1, 2) for host in (1, 2, 3)]
         self.places = {"far": lan.far, "router": lan.router} | {vm.name: vm.place for vm in self.vms}
-        lan.apply({"tenants": {"shop": tenant(self.vms) | {"pools": {"www": {}}}}})
-        for vm in self.vms:
-            if not vm.addresses:
-                vm.lease()
+        self.lease_addresses()
         self.counts = collections.Counter()
         # UDP sessions outlast rule changes, so a probe that reused a source port would pass by an earlier topology's rules.
         self.source_ports = {name: itertools.cycle(range(10_000, 61_000)) for name in self.places}
+
+    def lease_addresses(self):
+        """Returns when every host knows the leases. They travel by gossip, which `apply --wait` doesn't wait for."""
+        clients = [vm for vm in self.vms if not vm.addresses]
+        shop = tenant(self.vms) | {"pools": {"www": {}}}
+        shop["routers"]["gw"]["publish"] = [{"protocol": "tcp", "port": 90 + vm.network, "to": f"b{vm.network}/{vm.name}"} for vm in clients]
+        self.lan.apply({"tenants": {"shop": shop}})
+        for host in self.lan.processes:
+            self.lan.alarm(host, "published", "shop/gw")
+        for vm in clients:
+            vm.lease()
+        for host in self.lan.processes:
+            self.lan.calm(host, "published")
 
     def get(self, path, **query):
         status, body = self.lan.get("n1", f"/v1/{path}?{urllib.parse.urlencode(query)}")
