@@ -86,9 +86,10 @@ extension Alarm.Kind {
             the Raft leader can't reach the node, or another node already has that address.
             * **Impact:** The host may be isolated. Its workloads still reach each other, and traffic between the \
             other hosts continues.
-            * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. Otherwise, \
-            restore the address, or stop the node and [register the new addresses](../how-to/renumbering.md) of all \
-            hosts that moved. If no leader reaches the node, start the other nodes and check the firewalls.
+            * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. If that \
+            fails or several hosts moved, either restore the old addresses, or stop the node and \
+            [register the new addresses](../how-to/renumbering.md) of all hosts that moved. If the Raft leader can't \
+            reach the node, start the other nodes and check the firewalls.
             """
         case .disk:
             """
@@ -293,7 +294,8 @@ extension Alarm.Kind {
             * **Cause:** An [expectation](../how-to/reachability.md) (a stored assertion that certain traffic is \
             allowed or blocked) is violated, possibly because a host is down. The alarm also appears if an expectation \
             is undecided: Selvage can neither prove nor disprove it. Up to four expectations are reported per tenant.
-            * **Impact:** Reachability differs from what was declared. An undecided expectation isn't fully enforced.
+            * **Impact:** Reachability differs from what was declared. While an expectation is undecided, Selvage may \
+            accept a configuration change that violates it.
             * **Action:** Restore the host, or check rules, routes and pool members; `selvage history --all` lists \
             changes. If the expectation is undecided, name fewer ports in it or remove it.
             """
