@@ -269,7 +269,7 @@ extension Alarm.Kind {
             backends on other hosts. If the remote host is up but its node is stopped, new connections to its \
             workloads may fail. If only full-size probes are lost, the MTU is too low, and small packets still pass.
             * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the message \
-            says that the remote node responds, a firewall is dropping tunnel packets: open UDP port 4789 (VXLAN), IP \
+            says that the remote node responds, a firewall may be blocking the tunnel: open UDP port 4789 (VXLAN), IP \
             protocol 47 (GRE) or UDP port 7422 (encryption). If large packets are lost, raise the underlay MTU or \
             lower the tunnel zone's `mtu`. If the host has moved, \
             [register its new address](../how-to/renumbering.md).
@@ -373,9 +373,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
             VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
-            checks or on unreachable hosts. Only the VIPs in a router's `vips` list are checked for this alarm, so a \
-            VIP created as a separate object never raises it. The alarm also appears when pools that select their \
-            members automatically reach the limit of 1024 members per pool or 16,384 per tenant.
+            checks or on unreachable hosts. The alarm covers a router's `vips` list and ports published to a pool, \
+            but not VIPs created as separate objects. The alarm also appears when pools that select their members \
+            automatically reach the limit of 1024 members per pool or 16,384 per tenant.
             * **Impact:** New connections are refused, and BGP uplinks withdraw the VIP if they advertise it as an \
             individual route (`each`). At a member limit, additional workloads receive no connections.
             * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a member limit, select \
