@@ -154,7 +154,7 @@ extension Alarm.Kind {
             """
             * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
             with the value 0.
-            * **Impact:** None. The exit status below would apply only if the alarm were raised.
+            * **Impact:** None.
             * **Action:** To detect exposed or missing secrets, monitor the `removed-authority`, `removed-passwords` \
             and `datagrams` alarms instead.
             """
@@ -196,7 +196,7 @@ extension Alarm.Kind {
             """
             * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
             with the value 0.
-            * **Impact:** None. The exit status below would apply only if the alarm were raised.
+            * **Impact:** None.
             * **Action:** Monitor the `host` alarm instead, which reports damage to the datapath.
             """
         case .legs:

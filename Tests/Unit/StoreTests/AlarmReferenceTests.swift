@@ -14,10 +14,10 @@ import Testing
 
         * `selvage status` shows alarms with their causes and remedies. With `-o json`, the kind is `alarms[].kind`. \
         With `--strict`, any alarm makes the command exit with status 1.
-        * `selvage cluster status` shows cluster alarms, and exits with status 1 if there are any. These exclude \
-        the kinds that are normal during host maintenance or that concern only a tenant.
-        * The node's log records when an alarm is raised, changes or clears. Cluster alarms are raised at level \
-        `error`, and other alarms at level `warning`.
+        * `selvage cluster status` shows the more serious alarms, and exits with status 1 if there are any. It \
+        leaves out alarms that are normal during host maintenance or that concern only a tenant.
+        * The node's log records when an alarm is raised, changes or clears. The more serious alarms have the level \
+        `error`, and the others `warning`.
         * The [metric](../how-to/monitoring.md) `selvage_problems` counts a node's alarms by the label `kind`.
 
         Unless noted below, an alarm clears automatically when its cause is gone; you don't need to acknowledge it. \
@@ -26,12 +26,14 @@ import Testing
         """
 
     private func section(_ kind: Alarm.Kind) -> String {
-        let effect = kind.isClusterAlarm ? "Yes. It makes" : "No. It doesn't make"
+        // These two are never raised.
+        if [.secrets, .datapath].contains(kind) { return "## \(kind.rawValue)\n\n\(kind.documentation)" }
+        let commands = kind.isClusterAlarm ? "`selvage status` and `selvage cluster status`" : "`selvage status`"
         return """
             ## \(kind.rawValue)
 
             \(kind.documentation)
-            * **Cluster alarm:** \(effect) `selvage cluster status` exit with status 1.
+            * **Shown by:** \(commands).
             """
     }
 
