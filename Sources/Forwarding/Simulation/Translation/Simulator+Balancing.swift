@@ -157,7 +157,8 @@ extension Simulator {
     private mutating func propose(
         _ pool: PoolView, _ own: Tag, _ place: FilterContext
     ) -> (MemberRecord, String, UInt64) {
-        if assumed != nil, pool.algorithm != .sourceHash {
+        // If the selected member needs the slow path, the second simulation must select it again, or it would lose its share.
+        if assumed != nil || isSenderBusy, pool.algorithm != .sourceHash {
             let counts = pool.algorithm == .leastConnections
             if !counts, pool.persistence == 0, isSenderBusy || pool.acceptingCount == 1 { return spread(pool, own) }
             assumed?.isBalancedByNode = true
