@@ -255,6 +255,10 @@ package final class Supervisor: Sendable {
                 let isRunning = (running[host] ?? 0) > 0
                 let status = isRunning ? nodes.status(host) : nil
                 let own = (isRunning ? nodes.cluster(host) : nil)?.nodes.first { $0.name == host }
+                let silence =
+                    isRunning
+                    ? "the node isn't responding: this computer may be overloaded"
+                    : "the node is not running: selvage lab start \(host)"
                 return .init(
                     name: host,
                     address: manifest?.topology.hosts[host]?.tunnelAddresses["default"]?.description ?? "",
@@ -265,7 +269,7 @@ package final class Supervisor: Sendable {
                         (status.staleSeconds.map { ["no leader for \(Int($0)) s: its topology may be stale"] } ?? [])
                             + status.problems
                             + status.ports.compactMap { port in port.problem.map { "\(port.port): \($0)" } }
-                    } ?? ["the node is not running: selvage lab start \(host)"])
+                    } ?? [silence])
             },
             machines: plan.machines.sorted { $0.key < $1.key }.map { path, machine in
                 var addresses = machine.addresses.map(\.description)
