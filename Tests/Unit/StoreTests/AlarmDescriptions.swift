@@ -8,8 +8,9 @@ extension Alarm.Kind {
         case .leader:
             """
             * **Cause:** The node has had no Raft leader for 5 seconds, or was removed from the cluster.
-            * **Impact:** The host keeps forwarding and serves possibly outdated reads (`--stale`), but receives no \
-            configuration changes. Without a leader, `selvage cluster status` exits with status 5.
+            * **Impact:** The host keeps forwarding, but receives no configuration changes. Commands run with \
+            `--stale` can still read its possibly outdated configuration. Without a leader, `selvage cluster status` \
+            exits with status 5.
             * **Action:** Start the voting nodes that the alarm names, or open TCP port 7420. If a majority is \
             permanently lost, run `selvage cluster recover`. On a removed node, empty the data directory and join \
             again.
@@ -17,7 +18,7 @@ extension Alarm.Kind {
         case .reserve:
             """
             * **Cause:** In a cluster of three or more Raft voters, a voter is down, unreachable or failing to store \
-            changes (`lagging`).
+            changes. The `lagging` alarm describes the last case.
             * **Impact:** The cluster [tolerates fewer failures](../concepts/high-availability.md). The other hosts \
             keep working.
             * **Action:** Start or repair the voter, or open TCP port 7420. If the voter is permanently lost, run \
@@ -49,10 +50,10 @@ extension Alarm.Kind {
             * **Cause:** Another host runs a node with the same ID, usually after a disk was cloned. The cluster \
             treats the node at the address registered for that ID as the original, and the other node as a copy. The \
             alarm appears on the copy.
-            * **Impact:** The cluster rejects the copy. Don't [register the copy's address](../how-to/renumbering.md) \
-            while the original is off: the cluster would assume that the original has moved, and accept the copy in \
-            its place.
-            * **Action:** Run `systemctl disable --now selvage` on the copy.
+            * **Impact:** The cluster rejects the copy.
+            * **Action:** Run `systemctl disable --now selvage` on the copy. Don't \
+            [register the copy's address](../how-to/renumbering.md) with `selvage cluster renumber` while the original \
+            is off. The cluster would assume that the original has moved, and accept the copy in its place.
             """
         case .stopped:
             """
@@ -67,7 +68,8 @@ extension Alarm.Kind {
             """
             * **Cause:** A node's copy of the cluster state differs from the Raft leader's at the same log entry. The \
             leader compares digests every 10 seconds.
-            * **Impact:** One copy of the state is corrupt, so hosts may apply different configurations.
+            * **Impact:** Hosts may apply different configurations. The alarm names the nodes that differ from the \
+            leader, but the corrupt copy can also be the leader's.
             * **Action:** Remove the corrupt node with `selvage cluster remove`, empty its data directory and join \
             again.
             """
@@ -87,9 +89,9 @@ extension Alarm.Kind {
             * **Impact:** The host may be isolated. Its workloads still reach each other, and traffic between the \
             other hosts continues.
             * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. If that \
-            fails or several hosts moved, either restore the old addresses, or stop the node and \
-            [register the new addresses](../how-to/renumbering.md) of all hosts that moved. If the Raft leader can't \
-            reach the node, start the other nodes and check the firewalls.
+            fails or several hosts moved, stop the node and [register the new addresses](../how-to/renumbering.md) of \
+            all moved hosts with `selvage cluster renumber`. Alternatively, restore the old addresses. If the Raft \
+            leader can't reach the node, start the other nodes and check the firewalls.
             """
         case .disk:
             """
@@ -110,8 +112,9 @@ extension Alarm.Kind {
         case .slowDisk:
             """
             * **Cause:** A write to the Raft log or the state database takes more than 3 seconds.
-            * **Impact:** The node waits for the write. It keeps forwarding and can be restarted. If the node is the \
-            Raft leader, it transfers leadership, provided that the other voters form a quorum.
+            * **Impact:** The node waits for the write. It keeps forwarding, and the stalled write doesn't prevent a \
+            restart. If the node is the Raft leader, it transfers leadership, provided that the other voters form a \
+            quorum.
             * **Action:** Check the disk with `dmesg` and `iostat`. The node resumes automatically.
             """
         case .snapshot:
@@ -146,9 +149,9 @@ extension Alarm.Kind {
             * **Impact:** After expiry, API clients are rejected and no host can join. Forwarding, changes and local \
             commands keep working.
             * **Action:** Check the clocks, then run `selvage cluster certs --rotate` on a voter. If the CA expired \
-            during an unfinished rotation, first start or remove the nodes that are down. Then run \
-            `selvage cluster certs --rotate --grace-days 0`, which retires the old CA without a grace period. Renew \
-            client certificates with `selvage cluster certs --issue NAME`.
+            during an unfinished rotation, start or remove the nodes that are down, and then run that command with \
+            `--grace-days 0` to retire the old CA without a grace period. Renew client certificates with \
+            `selvage cluster certs --issue NAME`.
             """
         case .secrets:
             """
@@ -297,7 +300,8 @@ extension Alarm.Kind {
             * **Impact:** Reachability differs from what was declared. While an expectation is undecided, Selvage may \
             accept a configuration change that violates it.
             * **Action:** Restore the host, or check rules, routes and pool members; `selvage history --all` lists \
-            changes. If the expectation is undecided, name fewer ports in it or remove it.
+            changes. If the expectation is undecided, narrow it to fewer virtual ports so that there is less to \
+            analyze, or remove it.
             """
         case .trial:
             """
@@ -327,8 +331,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A host with an [uplink](../how-to/bgp.md) (a router port with BGP peers) has lost all its \
             tunnels or can't reach the Raft leader, and another host is also a gateway for the same router.
-            * **Impact:** The uplink withdraws its routes or advertises them only as a last resort, so other uplinks \
-            take its traffic.
+            * **Impact:** The uplink withdraws its routes, so other uplinks take its traffic. In case those are down, \
+            an [eligible uplink](../how-to/bgp.md#last-resort-routes) advertises its routes again after 2 seconds, \
+            with a lower preference.
             * **Action:** Check `selvage bgp status`, `selvage tunnels` and `selvage cluster status`. Repair the \
             network, allow tunnel traffic and TCP port 7420 through the firewall, or start the other hosts.
             """
@@ -374,10 +379,10 @@ extension Alarm.Kind {
             * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
             VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
             checks or on unreachable hosts. The alarm covers a router's `vips` list and ports published to a pool, \
-            but not VIPs created as separate objects. The alarm also appears when pools that select their members \
-            automatically reach the limit of 1024 members per pool or 16,384 per tenant.
-            * **Impact:** New connections are refused, and BGP uplinks withdraw the VIP if they advertise it as an \
-            individual route (`each`). At a member limit, additional workloads receive no connections.
+            but not [standalone VIPs](../how-to/external-vips.md) such as those of Kubernetes Services. The alarm also \
+            appears when automatic member selection reaches a limit: 1024 members per pool or 16,384 per tenant.
+            * **Impact:** New connections are refused. BGP uplinks with `each` in their `announce` list withdraw the \
+            VIP's individual route. At a member limit, additional workloads receive no connections.
             * **Action:** Run `selvage member POOL`, then add, enable or repair a member. At a member limit, select \
             fewer workloads.
             """
@@ -390,8 +395,8 @@ extension Alarm.Kind {
             * **Impact:** That address or health port may be unreachable on this host. Other hosts and VIPs keep \
             working.
             * **Action:** If a session is down, check `selvage bgp status`. If the health port is in use, free it or \
-            change `healthPort`. At the address limit, let VIPs share addresses. A host with a routed underlay can't \
-            also use `hostBgp`, so announce the VIP only from other hosts.
+            change `healthPort`. At the address limit, let VIPs share addresses. If the host already runs BGP for a \
+            routed underlay, it can't also use `hostBgp`: announce the VIP only from other hosts.
             """
         case .monitors:
             """
@@ -402,8 +407,8 @@ extension Alarm.Kind {
             """
         case .monitorPorts:
             """
-            * **Cause:** The cluster rejects a change to the router port from which load balancer \
-            [health checks](../how-to/load-balancing.md) are sent.
+            * **Cause:** Load balancer [health checks](../how-to/load-balancing.md) are sent from a router port named \
+            `selvage-monitor`, which the Raft leader manages. The leader's attempt to change that port was rejected.
             * **Impact:** Pool members behind that router aren't checked. Other routers are unaffected.
             * **Action:** Fix the reported error. The leader keeps retrying.
             """
@@ -417,10 +422,10 @@ extension Alarm.Kind {
             """
             * **Cause:** The [Neutron driver](../how-to/neutron.md) periodically compares Neutron's resources with \
             Selvage's copy. The last comparison found a difference that it couldn't repair, or no comparison has \
-            finished for three intervals. All nodes raise this alarm.
+            finished for three times `sync_interval`, which makes 3 minutes by default. All nodes raise this alarm.
             * **Impact:** Forwarding uses the last copy of Neutron's resources, so deleted rules may still allow \
             traffic.
-            * **Action:** Read Neutron's log, and change or delete the rejected resource. Check that \
+            * **Action:** Read Neutron's log, and change or delete the resource that Selvage rejected. Check that \
             `neutron-periodic-workers` runs (`neutron-server` before 2025.1).
             """
         case .metadata:
@@ -445,7 +450,7 @@ extension Alarm.Kind {
             [Helm chart value](../how-to/kubernetes-operation.md), keep Selvage's cluster members in sync with the \
             Kubernetes Nodes, replace the CA or finish an upgrade.
             * **Impact:** The failed task is delayed. While one Helm value is invalid, changes to the other values \
-            aren't applied either. Pods can still connect to Kubernetes Nodes that join in the meantime.
+            aren't applied either. An invalid value doesn't stop pods from reaching newly added Kubernetes Nodes.
             * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and the \
             `apiServer` value, or remove references to a deleted host.
             """

@@ -12,8 +12,8 @@ import Testing
 
         A node raises an alarm when a problem needs an operator's attention. Alarms appear in four places:
 
-        * `selvage status` shows alarms with their causes and remedies. With `-o json`, the kind is `alarms[].kind`. \
-        With `--strict`, any alarm makes the command exit with status 1.
+        * `selvage status` shows alarms with their causes and remedies. With `-o json`, `alarms[].kind` holds the name \
+        under which this page lists the alarm. With `--strict`, any alarm makes the command exit with status 1.
         * `selvage cluster status` shows the more serious alarms, and exits with status 1 if there are any. It \
         leaves out alarms that are normal during host maintenance or that concern only a tenant.
         * The node's log records when an alarm is raised, changes or clears. The more serious alarms have the level \
