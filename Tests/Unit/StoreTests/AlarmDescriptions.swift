@@ -112,7 +112,7 @@ extension Alarm.Kind {
         case .slowDisk:
             """
             * **Cause:** A write to the Raft log or the state database takes more than 3 seconds.
-            * **Impact:** The node waits for the write. It keeps forwarding, and the stalled write doesn't prevent a \
+            * **Impact:** The node waits for the write. It keeps forwarding, and a hung disk sync doesn't prevent a \
             restart. If the node is the Raft leader, it transfers leadership, provided that the other voters form a \
             quorum.
             * **Action:** Check the disk with `dmesg` and `iostat`. The node resumes automatically.
@@ -331,9 +331,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A host with an [uplink](../how-to/bgp.md) (a router port with BGP peers) has lost all its \
             tunnels or can't reach the Raft leader, and another host is also a gateway for the same router.
-            * **Impact:** The uplink withdraws its routes, so other uplinks take its traffic. In case those are down, \
-            an [eligible uplink](../how-to/bgp.md#last-resort-routes) advertises its routes again after 2 seconds, \
-            with a lower preference.
+            * **Impact:** The uplink withdraws its routes, so other uplinks take its traffic. If no other gateway \
+            is known to work, an [eligible uplink](../how-to/bgp.md#last-resort-routes) advertises its routes \
+            again after 2 seconds, with a lower preference.
             * **Action:** Check `selvage bgp status`, `selvage tunnels` and `selvage cluster status`. Repair the \
             network, allow tunnel traffic and TCP port 7420 through the firewall, or start the other hosts.
             """
