@@ -24,7 +24,9 @@ struct SimulatedClient {
         guard current == nil else { return }
         if let quietSince, world.now > quietSince + World.quietTime / 2 { return }
         let key = UInt64.random(in: 0..<SimulatedClient.keys, using: &world.clientRandom)
-        if Bool.random(using: &world.clientRandom) {
+        let isWrite = Bool.random(using: &world.clientRandom)
+        // A client has time for few operations after the faults, and by chance they could all be of one kind.
+        if readsServed == writesServed ? isWrite : readsServed {
             serial += 1
             current = (.write(UInt64(number + 1) << 32 | serial), key, world.now)
         } else {
