@@ -61,9 +61,20 @@ extension Tag {
         Tag(bits: mix(pool.bits, member ^ 0x4ea1_7400_0000_0023))
     }
 
+    /// Health rows that aren't about pool members. A port can have all of them, and the enum keeps their numbers distinct.
+    /// The numbers are sent to other nodes, so they must not change.
+    private enum ReservedMember: UInt64 {
+        case service = 0x5e71_1ce0_0000_0001
+        case yield = 0x5e71_1ce0_0000_0002
+        case tracker = 0x5e71_1ce0_0000_0003
+    }
+
     /// Member that stands for the connection table of a host or port. It is down while the table takes no new entries.
-    package static let trackerMember: UInt64 = 0x5e71_1ce0_0000_0002
+    package static var trackerMember: UInt64 { ReservedMember.tracker.rawValue }
 
     /// Member that stands for the service behind a port, where the health of pool members is stored.
-    package static let serviceMember: UInt64 = 0x5e71_1ce0_0000_0001
+    package static var serviceMember: UInt64 { ReservedMember.service.rawValue }
+
+    /// Member whose health is "down" while a port of a segment yields. The port is the pool, as for `serviceMember`.
+    package static var yieldMember: UInt64 { ReservedMember.yield.rawValue }
 }

@@ -68,8 +68,3 @@ package struct SegmentClaim: Sendable, Equatable {
         return vlan == 0 ? frame : Frame.tagged(frame, vlan: vlan)
     }
 }
-
-extension Tag {
-    /// Member whose health is "down" while a port of a segment yields. The port is the pool, as for `serviceMember`.
-    package static let yieldMember: UInt64 = 0x5e71_1ce0_0000_0002
-}
