@@ -89,9 +89,10 @@ extension Alarm.Kind {
             * **Impact:** The host may be isolated. Its workloads still reach each other, and traffic between the \
             other hosts continues.
             * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. If that \
-            fails or several hosts moved, stop the node and [register the new addresses](../how-to/renumbering.md) of \
-            all moved hosts with `selvage cluster renumber`. Alternatively, restore the old addresses. If the Raft \
-            leader can't reach the node, start the other nodes and check the firewalls.
+            fails or several hosts moved, stop the node on each moved host. There, \
+            [register the new addresses](../how-to/renumbering.md) of all moved hosts with `selvage cluster renumber`. \
+            Alternatively, restore the old addresses. If the Raft leader can't reach the node, start the other nodes \
+            and check the firewalls.
             """
         case .disk:
             """
@@ -188,10 +189,11 @@ extension Alarm.Kind {
         case .host:
             """
             * **Cause:** Another program changed or removed Selvage's datapath, interfaces, filters or rules. The \
-            alarm also appears if the nftables ruleset that the host loads at boot contains Selvage's `netdev` tables.
-            * **Impact:** The node normally repairs changes within a second, and shows the alarm for an hour. Saved \
-            `netdev` tables name interfaces that don't exist at boot, so the whole ruleset may fail to load, leaving \
-            the host without a firewall.
+            alarm also appears if Selvage's `netdev` tables were saved into the nftables ruleset that the host loads \
+            at boot, for example with `nft list ruleset`.
+            * **Impact:** The node normally reverts the other program's changes within a second, and shows the alarm \
+            for an hour. Saved `netdev` tables name interfaces that don't exist at boot, so the whole ruleset may fail \
+            to load, leaving the host without a firewall.
             * **Action:** Configure the other program to ignore [Selvage's objects](../concepts/host-networking.md). \
             Remove saved tables with the command in the alarm's message.
             """
@@ -204,11 +206,12 @@ extension Alarm.Kind {
             """
         case .legs:
             """
-            * **Cause:** The node can't set up the host's own interface in a virtual network (a host attachment), the \
-            attachment's subnet or route overlaps a network that the host uses, or its route has no gateway. The alarm \
-            also appears when the host's network configuration can't be applied, for example because `nft` hangs.
-            * **Impact:** The attachment or route is unavailable. If the whole configuration can't be applied, the \
-            node stops updating host attachments, SNAT for workloads and port forwarding.
+            * **Cause:** The node can't set up a host attachment, the interface that connects the host itself to a \
+            virtual network. For example, the attachment's subnet or route overlaps a network that the host uses, or \
+            the route has no gateway. The alarm also appears when the node can't configure the host's networking at \
+            all, for example because `nft` hangs.
+            * **Impact:** The attachment or route is unavailable. If the node can't configure the host at all, it \
+            stops updating host attachments, SNAT for workloads and port forwarding.
             * **Action:** Choose another subnet or route, fix the reported error, or find the program that blocks \
             nftables.
             """
@@ -290,7 +293,8 @@ extension Alarm.Kind {
             * **Cause:** Switching [encryption](../how-to/encryption.md) on or off for a tunnel zone (a group of hosts \
             connected by tunnels) has waited more than 5 seconds for a host. The leader raises this alarm.
             * **Impact:** The existing tunnels keep working, but hosts may send or accept unencrypted packets.
-            * **Action:** Start the host or open the port that the message names. The rollout then resumes.
+            * **Action:** Start the host that the message names. If the message names a blocked port, open that port \
+            in the firewall. The rollout then resumes.
             """
         case .expectation:
             """
@@ -340,9 +344,9 @@ extension Alarm.Kind {
         case .segment:
             """
             * **Cause:** Several hosts are L2 gateways to one physical network (an \
-            [Ethernet segment](../how-to/l2-gateway.md)). Only one of them forwards traffic from virtual routers to \
-            that network, and this host has lost its tunnel to that gateway. In a network partition, Selvage chooses \
-            that gateway from the larger side.
+            [Ethernet segment](../how-to/l2-gateway.md)). Selvage chooses one gateway to forward traffic from virtual \
+            routers to that network. If the underlay is partitioned, it chooses a gateway on the larger side. This \
+            host has lost its tunnel to the chosen gateway.
             * **Impact:** Workloads on this host's side of the partition can't reach the physical network through \
             routers. Each side still bridges its own workloads to that network.
             * **Action:** Repair the tunnel to the named host.
