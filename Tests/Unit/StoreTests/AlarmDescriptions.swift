@@ -70,8 +70,10 @@ extension Alarm.Kind {
             leader compares digests every 10 seconds.
             * **Impact:** Hosts may apply different configurations. The alarm names the nodes that differ from the \
             leader, but the corrupt copy can also be the leader's.
-            * **Action:** Remove the corrupt node with `selvage cluster remove`, empty its data directory and join \
-            again.
+            * **Action:** If the alarm lists every running follower, the leader is probably corrupt. If it lists \
+            only a minority of the running nodes, those nodes probably are. With only two nodes, compare each node's \
+            `selvage export` with your manifests. Remove the corrupt node with `selvage cluster remove`, empty its \
+            data directory and join again.
             """
         case .introduction:
             """
@@ -90,9 +92,9 @@ extension Alarm.Kind {
             other hosts continues.
             * **Action:** If only one host changed its address, allow 30 seconds for the automatic update. If that \
             fails or several hosts moved, stop the node on each moved host. There, \
-            [register the new addresses](../how-to/renumbering.md) of all moved hosts with `selvage cluster renumber`. \
-            Alternatively, restore the old addresses. If the Raft leader can't reach the node, start the other nodes \
-            and check the firewalls.
+            [register the new addresses](../how-to/renumbering.md) of all moved hosts with `selvage cluster renumber`, \
+            then start the node. Alternatively, restore the old addresses. If the Raft leader can't reach the node, \
+            start the other nodes and check the firewalls.
             """
         case .disk:
             """
