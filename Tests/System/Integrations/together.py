@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import tempfile
+from functools import partial
 
 from rack import BINARY, HERE, SERVE, TINY, Guest, check, documented, domain, each, finish, found, output, ports, refused, servers, wait_for
 
@@ -35,6 +36,10 @@ def start_guests(work):
     return subprocess.call([f"{HERE}/../Guests/boot", image, f"{work}/cargo", "3", sys.executable, *sys.argv])
 
 
+def echoes_after(host, count):
+    return host.run("head -n $(wc -l </run/echoes) /run/echoes").split()[count:]
+
+
 def while_talking(host, enter, address, action):
     """Runs the action while one TCP connection to a shell echoes numbers. Returns their count; none may be missing."""
     host.run(f"""rm -f /run/enough /run/echoes
@@ -42,7 +47,12 @@ def while_talking(host, enter, address, action):
             {enter} nc {address} 23 >/run/echoes 2>&1 &""")
     wait_for(lambda: host.run("grep -x 3 /run/echoes"), 120, "echoes")
     action()
-    echoes = wait_for(lambda: host.run("touch /run/enough; grep -qx end /run/echoes; cat /run/echoes"), 120, "the last echo").split()[:-1]
+    host.run("touch /run/enough")
+    echoes = []
+    # An emulated server can fall far behind, so the deadline applies to progress.
+    while echoes[-1:] != ["end"]:
+        echoes += wait_for(partial(echoes_after, host, len(echoes)), 120, f"the echo after {echoes[-1:]}")
+    echoes.pop()
     assert echoes == [str(number + 1) for number in range(len(echoes))]
     return len(echoes)
 
