@@ -281,8 +281,10 @@ package final class TrackingWorld {
             cluster.change { $0.pools[pool]?.members[place].weight = weight }
         case .burst: if cluster.full.isEmpty, nextPort < 50_000 { burst() }
         case .move:
-            // The manual promises nothing for a younger session that rules no longer allow.
-            if connections.contains(where: { $0.client == machine && !$0.isTCP && $0.service != openPort }) {
+            // By the manual, a younger UDP session may pass the rules and the load balancer again.
+            if connections.contains(where: {
+                $0.client == machine && !$0.isTCP && ($0.service != openPort || $0.servers.count > 1)
+            }) {
                 cluster.wait(milliseconds: 1000)
             }
             rebind(machine, host: host.name, interface: cluster.topology.ports[machine]?.interface)
