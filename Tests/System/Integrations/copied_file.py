@@ -36,9 +36,10 @@ def start_guests(work):
 def forwards(when):
     wait_for(lambda: copied.run("ping -c 3 -w 10 10.0.1.11"), 300, f"replies {when}")
     # A stopped process can't forward, so these packets prove the kernel's flows.
-    replies = copied.run("""ping -c 1 10.0.1.11; node=$(systemctl show -P MainPID selvage); kill -STOP $node
+    replies = copied.run("""node=$(systemctl show -P MainPID selvage); ping -c 1 10.0.1.11; kill -STOP $node
         ping -c 4 -i 0.1 -w 5 10.0.1.11 || true; kill -CONT $node""")
-    check(f"the kernel datapath forwards {when}", "4 received" in replies and "kernel datapath" in copied.run("selvage status --host n3"))
+    assert "4 received" in replies, replies
+    check(f"the kernel datapath forwards {when}", "kernel datapath" in copied.run("selvage status --host n3"))
 
 
 if "GUESTS" not in os.environ:
