@@ -63,8 +63,7 @@ final class Bench {
         let here = Descriptor(try SystemError.check(cl_open_path("/proc/thread-self/ns/net"), "open the namespace"))
         for index in 0..<3 {
             try route.addVeth("p\(index)", mtu: 1500, peer: "q\(index)", peerNamespace: here.number)
-            try route.setUp("p\(index)")
-            try route.setUp("q\(index)")
+            try Self.bringUp("p\(index)", peer: "q\(index)")
             numbers.append(try datapath.addPort(.interface("p\(index)")))
             ends.append(
                 Descriptor(
@@ -73,6 +72,21 @@ final class Bench {
         }
         self.numbers = numbers
         self.ends = ends
+    }
+
+    /// A veth that comes up before its peer drops frames until a kernel worker activates its queue. So each end comes up last once.
+    private static func bringUp(_ name: String, peer: String) throws {
+        let route = try RouteNetlink()
+        try route.setUp(name)
+        try route.setUp(peer)
+        try route.setDown(name)
+        try route.setUp(name)
+        // The worker may have seen the peer without carrier meanwhile.
+        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
+        while try route.links().contains(where: { $0.name == peer && $0.flags & UInt32(IFF_RUNNING) == 0 }) {
+            guard monotonicNanoseconds() < deadline else { throw Silence(description: "\(peer) has no carrier") }
+            usleep(1000)
+        }
     }
 
     /// Lets larger frames through all cables.

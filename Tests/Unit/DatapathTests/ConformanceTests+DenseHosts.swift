@@ -12,9 +12,13 @@ extension ConformanceTests {
         try Bench.run(kind) { bench in
             let outputs = Array(repeating: Action.output(bench.numbers[1]), count: 300) + [.output(bench.numbers[2])]
             bench.install(flow(udp(), at: bench.numbers[0], [.etherType], outputs))
-            let frames = (1...20).map { udp(port: $0) }
-            for frame in frames { try bench.send(frame, into: 0) }
-            try #require(try frames.map { _ in try bench.receive(from: 2) } == frames)
+            // Copies wait in the kernel's backlog, which holds 1,000 frames, while softirqs are deferred to their thread.
+            let burst: UInt16 = kind == .kernel ? 2 : 20
+            for first in stride(from: UInt16(1), through: 20, by: Int(burst)) {
+                let frames = (first..<first + burst).map { udp(port: $0) }
+                for frame in frames { try bench.send(frame, into: 0) }
+                try #require(try frames.map { _ in try bench.receive(from: 2) } == frames)
+            }
         }
     }
 
