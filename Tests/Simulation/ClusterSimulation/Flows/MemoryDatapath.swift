@@ -7,6 +7,15 @@ final class MemoryDatapath: DatapathThread {
     private struct Entry {
         var flow: Flow
         var statistics = FlowStatistics()
+
+        /// Compares in place, ports first: this search dominates a run.
+        @inline(__always) static func matches(_ entry: UnsafePointer<Entry>, _ key: FlowKey) -> Bool {
+            for word in (0..<FlowKey.wordCount).reversed()
+            where key.words[word] & entry.pointee.flow.mask.bits.words[word] != entry.pointee.flow.key.words[word] {
+                return false
+            }
+            return true
+        }
     }
     /// In the order in which they came, so that a life is the same each time it is lived.
     private var entries: [Entry] = []
@@ -66,7 +75,10 @@ final class MemoryDatapath: DatapathThread {
 
     private func process(_ frame: [UInt8], _ key: FlowKey, _ layout: PacketLayout) {
         var frame = frame
-        if let at = entries.firstIndex(where: { $0.flow.mask.apply(key) == $0.flow.key }) {
+        let found = entries.withUnsafeBufferPointer { all in
+            all.baseAddress.flatMap { first in all.indices.first { Entry.matches(first + $0, key) } }
+        }
+        if let at = found {
             entries[at].statistics.packets += 1
             entries[at].statistics.bytes += UInt64(frame.count)
             entries[at].statistics.usedNanoseconds = now
