@@ -105,6 +105,10 @@ extension FlowWorld {
                 host.node?.table.translation(tuple, zone: FlowMachines.pool.zone) != nil
             }
             let isWritten = (hosts[dead].journal?.at ?? 0) > connection.openedAt
+            let isStillStopped = connection.onlyJournal.map { hosts[$0.host].life == $0.life } ?? false
+            if !isKnown, isWritten, !isStillStopped {
+                machines.connections[number].onlyJournal = (dead, hosts[dead].life)
+            }
             if !isKnown, !isWritten {
                 machines.connections[number].isExcused = true
                 count("connections that only the dead knew")

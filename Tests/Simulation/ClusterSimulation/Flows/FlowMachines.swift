@@ -22,6 +22,8 @@ struct FlowMachines {
         var openedAt: UInt64 = 0
         /// Whether all who knew it died.
         var isExcused = false
+        /// The stopped node whose journal has the only copy of its state.
+        var onlyJournal: (host: Int, life: Int)?
     }
 
     static let server = IPAddress(IPv4Address(bits: 0xcb00_7150))
@@ -228,6 +230,9 @@ extension FlowWorld {
             if faults.isApart(machines.cables[FlowMachines.client(one.client)] ?? 0, now) {
                 machines.connections[number].isExcused = true
                 count("connections picked up by a host that was cut off")
+            } else if let (host, life) = one.onlyJournal, hosts[host].life == life {
+                machines.connections[number].isExcused = true
+                count("connections that only a stopped node knew")
             } else if one.phase == .open, !one.isExcused {
                 tell(number)
                 say(
