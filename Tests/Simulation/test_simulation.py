@@ -1,6 +1,7 @@
 """Simulated clusters with faults. A failure prints the command that replays its seed."""
 
 import os
+import re
 
 from harness.processes import run
 from harness.settings import SEED, SIMULATOR, by_depth
@@ -20,18 +21,24 @@ def first_seed(model):
 
 
 def simulate(model, *options):
-    run(SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
+    return run(SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
+
+
+def search(model, first, seeds):
+    """About 2% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
+    output = simulate(model, "--from", first, "--seeds", seeds, *by_depth([], ["--count-limitations"]))
+    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.035 * seeds
 
 
 @mark.quick
 @mark.parametrize("model", SHORT_RUNS)
 def test_first_seeds(model):
-    simulate(model, "--from", first_seed(model), "--seeds", SHORT_RUNS[model])
+    search(model, first_seed(model), SHORT_RUNS[model])
 
 
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
-    simulate(model, "--from", first_seed(model) + SHORT_RUNS[model], "--seeds", max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
+    search(model, first_seed(model) + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
 @mark.parametrize("model", MUTANT_RUNS)

@@ -37,6 +37,11 @@ package final class TrackingWorld {
     private let say: (String) -> Void
     private var connections: [Connection] = []
     private var finished: [Connection] = []
+    /// The tuples of all connections that each server has accepted.
+    private var accepted: [PortPath: Set<ConnectionTuple>] = [:]
+    private var limits = TrackingLimits()
+    /// Whether the violation is a broken connection that the manual lists as a limitation.
+    package private(set) var isKnownLimitation = false
     private var openPort: UInt16 = 80
     private var nextPort: UInt16 = 32_768
     private var violation: String?
@@ -118,13 +123,25 @@ package final class TrackingWorld {
     }
 
     private func expect(
-        _ wanted: ConnectionTuple?, _ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath
+        _ wanted: ConnectionTuple?, _ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath,
+        of connection: Connection? = nil
     ) {
         let arrivals = send(tuple, flags, from: from, to: to)
-        require(
-            arrivals.elementsEqual(wanted.map { [(port: to, tuple: $0)] } ?? [], by: ==),
+        if arrivals.elementsEqual(wanted.map { [(port: to, tuple: $0)] } ?? [], by: ==) { return }
+        noteBroken(
+            connection, arrivals,
             "\(tuple) with flags \(flags) from \(from) became \(arrivals), not \(wanted.map { "\($0) at \(to)" } ?? "nothing")"
         )
+    }
+
+    /// No limitation covers a packet that reaches a third party.
+    private func noteBroken(_ connection: Connection?, _ arrivals: [TrackingCluster.Arrival], _ text: String) {
+        guard violation == nil else { return }
+        violation = text
+        guard let one = connection, limits.covers(one.tuple) else { return }
+        isKnownLimitation = arrivals.map(\.port).allSatisfy {
+            $0 == one.client || one.servers.contains($0) || $0.isOutside && $0.device == one.client.device
+        }
     }
 
     private func direct(_ client: PortPath, _ server: PortPath, port: UInt16, like other: ConnectionTuple? = nil)
@@ -200,13 +217,17 @@ package final class TrackingWorld {
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expect(nil, new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
+        limits.noteOpening(new.tuple, isTableFull: !cluster.full.isEmpty)
         let arrivals = send(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
             seen.tuple.source == new.tuple.source,
             seen.tuple.destination == address(of: seen.port, new.tuple.family),
             seen.tuple.destinationPort == new.service,
             !connections.contains(where: { $0.seen.map { $0 == seen } == true })
-        else { return require(false, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
+        else {
+            return noteBroken(new, arrivals, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)")
+        }
+        accepted[seen.port, default: []].insert(seen.tuple)
         if seen.tuple.sourcePort != new.tuple.sourcePort { counts["changed ports", default: 0] += 1 }
         let first = Bool.random(using: &random)
         var script = [(Self.synAck, true), (Self.ack, false)]
@@ -222,9 +243,9 @@ package final class TrackingWorld {
         let one = connections[index]
         guard let (server, seen) = one.seen else { return }
         if isReply {
-            expect(one.tuple.reversed, seen.reversed, flags, from: server, to: one.client)
+            expect(one.tuple.reversed, seen.reversed, flags, from: server, to: one.client, of: one)
         } else {
-            expect(seen, one.tuple, flags, from: one.client, to: server)
+            expect(seen, one.tuple, flags, from: one.client, to: server, of: one)
         }
         if one.script.isEmpty { finished.append(connections.remove(at: index)) }
     }
@@ -249,11 +270,26 @@ package final class TrackingWorld {
         case 2:  // The decoy sends a request in a victim's name, and the reply goes to the victim.
             let victim = machine(pick(["m12", "m22"]), like: sender)
             let tuple = direct(victim, sender, port: openPort).tuple
+            if nextPort.isMultiple(of: 64) { installWildcardFlow(near: tuple, from: decoy, to: sender) }
+            let upcalls = cluster.upcalls
             _ = send(tuple, Self.syn, from: decoy, to: sender)
+            if cluster.upcalls == upcalls { counts["spoofed through wildcard flows", default: 0] += 1 }
             expect(nil, tuple.reversed, flags, from: sender, to: victim)
         default:
             let victim = pick(partners(of: sender).filter(isGuarded))
             expect(nil, direct(sender, victim, port: 22).tuple, flags, from: sender, to: victim)
+        }
+    }
+
+    /// Sends requests from unused addresses until the port is busy. Its flow then also matches the addresses of other workloads.
+    private func installWildcardFlow(near tuple: ConnectionTuple, from: PortPath, to: PortPath) {
+        let gap = exchange(&cluster.packetGap, with: 0)
+        defer { cluster.packetGap = gap }
+        var request = tuple
+        request.source = tuple.source.advanced(by: 1024)
+        for _ in 0..<250 {
+            request.source = request.source.advanced(by: 1)
+            _ = send(request, Self.syn, from: from, to: to)
         }
     }
 
@@ -268,6 +304,10 @@ package final class TrackingWorld {
         counts["\(kind)", default: 0] += 1
         say("! \(kind): \(host.name), \(machine)")
         if kind == .move || kind == .stop { for index in connections.indices { connections[index].isTracked = false } }
+        if [.move, .kill, .stop, .fullTable].contains(kind) { limits.noteInterruption() }
+        for one in connections where kind == .move && one.client == machine && one.sent < (one.isTCP ? 3 : 2) {
+            limits.noteMigration(whileOpening: one.tuple)
+        }
         switch kind {
         case .pause: cluster.wait(milliseconds: pick(100..<2000))
         case .silence: staySilent()
@@ -340,7 +380,11 @@ package final class TrackingWorld {
             guard let (server, seen) = one.seen else { continue }
             if one.client == machine { expect(nil, seen.reversed, Self.ack, from: server, to: machine) }
             if server == machine, one.service != openPort {
-                expect(nil, one.tuple, Self.ack, from: one.client, to: machine)
+                // Another pool member's group may still know an earlier connection with this tuple.
+                let arrivals = send(one.tuple, Self.ack, from: one.client, to: machine)
+                require(
+                    arrivals.allSatisfy { $0.port != machine && accepted[$0.port]?.contains($0.tuple) == true },
+                    "\(one.tuple) became \(arrivals) after its server was replaced")
             }
         }
         connections.removeAll { [$0.client, $0.seen?.port].contains(machine) }
