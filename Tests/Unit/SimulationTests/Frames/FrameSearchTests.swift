@@ -150,6 +150,7 @@ private struct FrameSearch {
             var mask = verdict.mask
             mask.include(.hasVLAN)
             for (other, own) in zip(keys.map(\.key), verdicts) where mask.apply(other) == mask.apply(one) {
+                if differsOnlyInTracking(own, from: verdict) { continue }
                 if own.outputs.map(\.destination) == verdict.outputs.map(\.destination),
                     own.tracking?.atSender == verdict.tracking?.atSender
                 {
@@ -159,6 +160,19 @@ private struct FrameSearch {
             }
         }
         return nil
+    }
+
+    /// A busy port's flow also tracks connections that use another port's address, for which the node stores no state. Conntrack
+    /// zones are per port, so the address's owner stays protected: the tracking simulation checks that with packets.
+    private func differsOnlyInTracking(_ own: Verdict, from shared: Verdict) -> Bool {
+        guard shared.tracking?.role == .opening, own.tracking == nil, own.connections.isEmpty,
+            !own.connectionTags.isEmpty, own.outputs.count == 1
+        else { return false }
+        var destination = own.outputs[0].destination
+        if case .remote(let host, let key) = destination {
+            destination = .remote(host, key: key | TunnelKeys.Tracked.request.rawValue)
+        }
+        return shared.outputs.map(\.destination) == [destination]
     }
 
     private mutating func send(_ frames: [[UInt8]], _ sender: FrameScene.Station, _ host: TestHost) -> String? {
