@@ -107,8 +107,8 @@ import Wire
             return "the answer names \(name): \(answer.text)"
         }
         guard answer.status >= 400, sent.contains("veiled") else { return nil }
-        // A name that the tenant gave to its own object by a rename is no secret.
-        let own = history.flatMap { (try? json($0.body))?["edits"]?.items ?? [] }.compactMap { $0["to"]?.text }
+        // Validation accepts a name that the tenant has stored itself, by a rename or in a rule.
+        let own = history.flatMap { $0.body.split { !$0.isLetter && $0 != "-" } }
         if own.contains(where: { $0.contains("veiled") && sent.contains($0) }) { return nil }
         // The same request about names that don't exist. They sort alike, so that both meet the same refusal first.
         func absent(_ text: String) -> String { text.replacing("veiled", with: "veilex") }

@@ -157,16 +157,19 @@ private struct FrameSearch {
                     continue
                 }
                 return "flows: one of \(sender.path) holds frames with different verdicts: \(mask.describe(one))"
+                    + [verdict, own].map {
+                        "\n\($0.outputs), \($0.drop as Any), \($0.tracking as Any), \($0.connections)"
+                    }.joined()
             }
         }
         return nil
     }
 
-    /// A busy port's flow also tracks connections that use another port's address, for which the node stores no state. Conntrack
+    /// A busy port's flow also tracks connections that use another port's address, for which a bridge adds no state. Conntrack
     /// zones are per port, so the address's owner stays protected: the tracking simulation checks that with packets.
     private func differsOnlyInTracking(_ own: Verdict, from shared: Verdict) -> Bool {
-        guard shared.tracking?.role == .opening, own.tracking == nil, own.connections.isEmpty,
-            !own.connectionTags.isEmpty, own.outputs.count == 1
+        guard shared.tracking?.role == .opening, own.tracking == nil,
+            own.connections.count(where: \.isNew) < own.connectionTags.count, own.outputs.count == 1
         else { return false }
         var destination = own.outputs[0].destination
         if case .remote(let host, let key) = destination {
