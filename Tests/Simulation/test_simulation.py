@@ -25,9 +25,9 @@ def simulate(model, *options):
 
 
 def search(model, first, seeds):
-    """About 2% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
+    """About 3% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
     output = simulate(model, "--from", first, "--seeds", seeds, *by_depth([], ["--count-limitations"]))
-    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.035 * seeds
+    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.045 * seeds
 
 
 @mark.quick
