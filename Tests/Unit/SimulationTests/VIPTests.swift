@@ -72,7 +72,8 @@ import Wire
             }
         }
         var (flows, kept, balanced): ([Int: (verdict: Verdict, effect: String)], Int, Int) = ([:], 0, 0)
-        for round in 0..<scaled(120) {
+        // A short search continues until it has covered both cases.
+        for round in 0..<1000 where round < scaled(120) || kept == 0 || balanced == 0 {
             let (old, note): (Topology, Comment) = (
                 host.fabric.topology, "SELVAGE_SEED=\(SeededRandom.seed), round \(round)"
             )

@@ -12,7 +12,7 @@ import Topology
 import Wire
 
 /// Searches for frames that break the rule of ``FrameJudge``: random topologies, random frames, all hosts.
-/// `SELVAGE_FRAME_SCENES=5000` searches deeper.
+/// `SELVAGE_FRAME_SCENES=5000` searches deeper. Many scenes have no fast path, so a short search continues until it finds one.
 @Suite struct FrameSearchTests {
     private static let scenes =
         ProcessInfo.processInfo.environment["SELVAGE_FRAME_SCENES"].flatMap { Int($0) } ?? scaled(40)
@@ -24,7 +24,7 @@ import Wire
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
         var (delivered, entries) = (0, 0)
-        for number in 0..<Self.scenes {
+        for number in 0..<10 * Self.scenes where number < Self.scenes || isTracked && entries == 0 {
             var search = try FrameSearch(FrameScene(seed: random.next()), isTracked: isTracked)
             for round in 0..<Self.packetsPerScene / 2 {
                 guard let fault = search.tryPair(&random) else { continue }
@@ -45,7 +45,7 @@ import Wire
         let seed = SeededRandom.seed
         var random = SeededRandom(seed: seed)
         var (delivered, entries) = (0, 0)
-        for number in 0..<Self.scenes {
+        for number in 0..<10 * Self.scenes where number < Self.scenes || isTracked && entries == 0 {
             var search = try FrameSearch(FrameScene(seed: random.next()), isTracked: isTracked)
             for _ in 0..<Self.conversationsPerScene {
                 guard let fault = search.tryConversation(&random) else { continue }
