@@ -82,10 +82,8 @@ final class Bench {
         try route.setDown(name)
         try route.setUp(name)
         // The worker may have seen the peer without carrier meanwhile.
-        let deadline = monotonicNanoseconds() + TestEnvironment.deadlineNanoseconds
-        while try route.links().contains(where: { $0.name == peer && $0.flags & UInt32(IFF_RUNNING) == 0 }) {
-            guard monotonicNanoseconds() < deadline else { throw Silence(description: "\(peer) has no carrier") }
-            usleep(1000)
+        try wait("the carrier of \(peer)") {
+            try route.links().contains { $0.name == peer && $0.flags & UInt32(IFF_RUNNING) != 0 }
         }
     }
 
