@@ -25,9 +25,9 @@ def simulate(model, *options):
 
 
 def search(model, first, seeds):
-    """About 3% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
+    """About 1.5% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
     output = simulate(model, "--from", first, "--seeds", seeds, *by_depth([], ["--count-limitations"]))
-    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.045 * seeds
+    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.025 * seeds
 
 
 @mark.quick
@@ -39,6 +39,12 @@ def test_first_seeds(model):
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
     search(model, first_seed(model) + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
+
+
+@mark.parametrize("seed", [89, 342, 707, 922], ids=["full-table", "migration", "server-reset", "replaced-server"])
+def test_reused_source_port(seed):
+    """In these runs, a client reconnects from the same port while the node still has state of its last connection."""
+    simulate("tracking", "--from", 17986974900000 + seed, "--seeds", 1)
 
 
 @mark.parametrize("model", MUTANT_RUNS)

@@ -17,7 +17,7 @@ extension StateTable {
     }
 
     /// By how much a datapath's time of a packet may be early, nanoseconds.
-    private static let imprecision: UInt64 = 1_000_000_000
+    package static let imprecision: UInt64 = 1_000_000_000
 
     /// Sets what is called when another host asks for a connection without a row. It returns whether it made one.
     package func onMissingConnection(_ fetch: (@Sendable (ConnectionTuple, _ zone: Tag) -> Bool)?) {

@@ -92,6 +92,38 @@ import Wire
         #expect(phases(1, 2) == [.closing, .open])
     }
 
+    /// Reports flags as a slow-path flow does.
+    private func report(_ flags: UInt16, isReply: Bool, of port: UInt16) {
+        var entries = NewLogEntries()
+        let row = PathRow.connection(tuple(port), zone: .bridge(client.device))
+        _ = state.learn(
+            row.packet(flags: flags | TCPFlags.ack, isReply: isReply), owner: nil, now: start, newEntries: &entries)
+    }
+
+    @Test func `a client's FIN that an entry can't have missed belongs to an earlier connection`() throws {
+        let zone = try open(1..<4)
+        collector.collectAll(now: start)
+        collector.noteRejected(tuple(2), in: zone)
+        collector.noteLoaded(try #require(tracker.find(tuple(3), in: zone, now: start)), now: start)
+        for port in UInt16(1)...3 {
+            for isReply in [false, true] { report(TCPFlags.fin, isReply: isReply, of: port) }
+        }
+        collector.step(now: start + 30 * second)
+        #expect(phases(1, 2, 3) == [.open, .closing, .closing] && tracker.occupancy.count == 1)
+    }
+
+    @Test func `a reset that bypassed an entry removes it, unless the client has reconnected`() throws {
+        let zone = try open(1..<4)
+        collector.collectAll(now: start)
+        for port in UInt16(1)...3 { report(TCPFlags.rst, isReply: true, of: port) }
+        collector.noteSYN(tuple(1), in: zone, now: start + second / 2)
+        send(TCPFlags.ack, from: 1, in: zone, after: second / 2)
+        // This SYN gets no reply.
+        collector.noteSYN(tuple(2), in: zone, now: start + 2 * second)
+        collector.step(now: start + 30 * second)
+        #expect(phases(1, 2, 3) == [.open, .closed, .closed] && tracker.occupancy.count == 1)
+    }
+
     @Test func `a firewall that is added later applies to open connections`() throws {
         let zone = try open(1..<2)
         collector.collectAll(now: start)

@@ -23,7 +23,7 @@ extension ConnectionCollector {
                 if isSame && !wasRejected || old.phase.hasEnded || old.phase == .closing { return }
                 remove(old)
             }
-            if tracker.add(entry, now: now) { noteAdopted(entry, now: now) }
+            if tracker.add(entry, now: now) { noteLoaded(entry, now: now) }
         }
     }
 
@@ -66,7 +66,7 @@ extension ConnectionCollector {
                         ports.contains(fabric.tag(port)),
                         let entry = entry(for: key, from: port, &batch)
                     else { continue }
-                    if tracker.add(entry, now: now) { noteAdopted(entry, now: now) }
+                    if tracker.add(entry, now: now) { noteLoaded(entry, now: now) }
                 }
             }
         }

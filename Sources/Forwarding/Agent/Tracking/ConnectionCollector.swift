@@ -61,8 +61,7 @@ package final class ConnectionCollector: Sendable {
     let view = Mutex(View())
     private let post: @Sendable (PacketThread.Message) -> Void
     private let index = Mutex(EntryIndex())
-    /// Entries as their rows last saw them, with the time of that.
-    private let adopted = Mutex<[UInt64: (entry: DatapathConnection, at: UInt64)]>([:])
+    private let adopted = Mutex<[UInt64: AdoptedEntry]>([:])
     private let seed = UInt64.random(in: .min ... .max)
     /// Locked during a sweep, so that none brings back a connection that ``end(_:in:now:)`` removes.
     private let progress = Mutex(Progress())
@@ -136,7 +135,7 @@ package final class ConnectionCollector: Sendable {
                     if !endings.isEmpty, let port = before.port(entry.zone),
                         entry.isEnded(by: ended, addresses, at: port, fabric, &simulator)
                     {
-                        tracker.remove(entry)
+                        remove(entry)
                     } else if batch.view.scope.ports[entry.zone] == nil {
                         handOver(entry, &batch)
                     }
@@ -151,6 +150,16 @@ package final class ConnectionCollector: Sendable {
     func note(_ tracking: Tracking, of request: ConnectionTuple) {
         guard case .commit(let commit)? = tracking.atSender else { return }
         index.withLock { $0.add(tracking.rows, of: request, commit, isSourceOwned: tracking.isSourceOwned) }
+    }
+
+    /// Notes a SYN that matched an entry and passed the rules.
+    func noteSYN(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
+        adopted.withLock { $0[key(tuple, zone)]?.lastSYN = now }
+    }
+
+    /// Notes a TCP segment that no entry has accepted.
+    func noteRejected(_ tuple: ConnectionTuple, in zone: UInt16) {
+        adopted.withLock { $0[key(tuple, zone)]?.mayMissFIN = true }
     }
 
     /// Makes the rows of a connection that a device misses, even if it has just ended. Returns whether any row is new.
@@ -265,9 +274,22 @@ package final class ConnectionCollector: Sendable {
 
     // MARK: - Rows
 
-    private func key(_ entry: DatapathConnection) -> UInt64 { entry.tuple.directedHash(seed ^ UInt64(entry.zone)) }
+    private func key(_ entry: DatapathConnection) -> UInt64 { key(entry.tuple, entry.zone) }
 
-    func noteAdopted(_ entry: DatapathConnection, now: UInt64) { adopted.withLock { $0[key(entry)] = (entry, now) } }
+    private func key(_ tuple: ConnectionTuple, _ zone: UInt16) -> UInt64 { tuple.directedHash(seed ^ UInt64(zone)) }
+
+    func noteLoaded(_ entry: DatapathConnection, now: UInt64) {
+        adopted.withLock { $0[key(entry)] = AdoptedEntry(entry: entry, at: now, mayMissFIN: true) }
+    }
+
+    private func noteAdopted(_ entry: DatapathConnection, isNew: Bool, now: UInt64) -> AdoptedEntry {
+        adopted.withLock { adopted in
+            var record = (isNew ? nil : adopted[key(entry)]) ?? AdoptedEntry(entry: entry, at: now)
+            (record.entry, record.at) = (entry, now)
+            adopted[key(entry)] = record
+            return record
+        }
+    }
 
     /// Makes or updates the rows of a client's entry. Removes an entry that is over a quota, or has lost its server.
     private func adopt(_ entry: DatapathConnection, _ batch: inout Batch) {
@@ -291,12 +313,20 @@ package final class ConnectionCollector: Sendable {
             {
                 return remove(entry)
             }
-            switch update(rows, by: entry, isNew: isNew, port, &batch) {
+            let record = noteAdopted(entry, isNew: isNew, now: batch.now)
+            var adoption = update(rows, by: entry, isNew: isNew, port, &batch)
+            let seesAllRequests =
+                batch.view.scope.ports[entry.zone] != nil && !batch.view.fabric.ports[Int(port.value)].mayShareClients
+            if adoption == .ended, let row = state.life(of: rows[0], now: entry.used),
+                record.isLater(than: row, seesAllRequests: seesAllRequests)
+            {
+                adoption = update(rows, by: entry, isNew: true, port, &batch)
+            }
+            switch adoption {
             case .done(let news): batch.news.formUnion(news)
             case .refused: return remove(entry)
             case .ended: if entry.isIdle(now: batch.now) { return remove(entry) }
             }
-            noteAdopted(entry, now: batch.now)
         }
     }
 
@@ -311,7 +341,7 @@ package final class ConnectionCollector: Sendable {
     /// A client that waits for data would never notice that its server is gone. It replies to a segment outside its window, and
     /// that reply is reset.
     private func dismiss(_ entry: DatapathConnection, _ port: Tag) {
-        tracker.remove(entry)
+        remove(entry)
         guard entry.phase == .open else { return }
         let (tuple, label) = (entry.tuple, entry.label)
         let probe = Frame.tcp(

@@ -43,11 +43,12 @@ extension PacketThread {
         }
         guard tracking.role != nil else { return }
         if tracking.role == .reply { return _ = busyServers.note(now: now) }
+        if key.isSYN, key.trackingMatch != nil, let pass = key.trackingPass {
+            collector.noteSYN(key.tuple, in: pass.zone, now: now)
+        }
         let record = epoch.fabric.ports[Int(port.value)]
         // An edge may have taken over another host's connections.
-        if busyPorts[port, default: BusyWatch()].note(now: now),
-            record.isRouter && !record.isOutside || record.isInSegment
-        {
+        if busyPorts[port, default: BusyWatch()].note(now: now), record.mayShareClients {
             collector.requestLoad(of: record.tag)
         }
         // Several first packets may wait for the node together, such as the A and AAAA queries of one socket.
@@ -91,6 +92,11 @@ extension PacketThread {
         if key.trackingMatch?.label.isClient == true, translations.contains(where: \.isNew) {
             // Rows have chosen another server.
             collector.tracker.find(key.tuple, in: zone, now: now).map(collector.tracker.remove)
+        }
+        if key.ipProtocol == IPProtocol.tcp, key.trackingPass?.kind == .sent, key.trackingMatch == nil,
+            key.tcpFlags & (TCPFlags.syn | TCPFlags.rst) == 0
+        {
+            collector.noteRejected(key.tuple, in: zone)
         }
         let isArrival = key.trackingPass?.kind == .reply
         let isWanted =
