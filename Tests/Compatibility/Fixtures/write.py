@@ -39,32 +39,35 @@ TEN_YEARS = str(3650 * 86400)
 # Ports that a manifest binds have format 14. The files of 0.2.0 have the same ports in formats 7 to 12.
 FORMATS = {
     1: ("bridge", {1, 2, 3, 4, 5, 6, 15}), 2: ("router", {1, 2, 3, 4, 5, 13, 15}), 3: ("port", {1, 2, 3, 5, 14, 15}),
-    4: ("host", {1, 2, 15}), 5: ("zone", {1, 15}), 6: ("chain", {1}), 7: ("port group", {1, 4}), 8: ("address group", {1}),
-    9: ("security group", {1}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14}), 12: ("mirror", {1, 2}),
-    13: ("resource of Neutron", {15}), 14: ("tenant default", {15}), 15: ("expectation", {15}),
+    4: ("host", {1, 2, 15}), 5: ("zone", {1, 15}), 6: ("chain", {1, 15}), 7: ("port group", {1, 4, 15}), 8: ("address group", {1, 15}),
+    9: ("security group", {1, 15}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14, 15}), 12: ("mirror", {1, 2, 15}),
+    13: ("resource of Neutron", {15}), 14: ("tenant default", {15}), 15: ("expectation", {15}), 16: ("protection", {15}),
+    17: ("VIP", {15}), 18: ("Kubernetes cluster", {15}),
 }
 # Kinds of rows of state.db, see RowKey in Sources/Cluster/Store/State/ClusterState+Rows.swift.
 ROWS = {
     0: "position", 1: "counters", 2: "cluster", 3: "object", 4: "node", 5: "removed node", 6: "token", 7: "authority", 8: "key",
     9: "session", 10: "lease", 11: "answer", 12: "state key", 13: "client certificate", 14: "known secrets", 15: "change", 16: "trial",
 }
-# Conditions of rules, which the API describes by no list. All but the last three can be inverted.
+# Conditions of rules, which the API describes by no list. All but the last four can be inverted.
 CONDITIONS = (
     "inPort outPort inPortGroup outPortGroup ingressPortGroup traversed etherType vlan sourceMac destinationMac protocol source "
-    "destination sourceGroup destinationGroup dscp sourcePort destinationPort icmp tcpFlags fragment state direction").split()
+    "destination sourceGroup destinationGroup dscp sourcePort destinationPort icmp tcpFlags fragment state direction sender").split()
 CONDITION_VALUES = {
     "fragment": {"any", "unfragmented", "header", "nonheader"}, "state": {"new", "established", "related", "invalid"},
-    "direction": {"forward", "return"}}
+    "direction": {"forward", "return"}, "sender": {"same-host", "same-port"}}
 ACTIONS = {"accept", "drop", "reject", "return", "continue", "log", "jump", "dnat", "snat", "masquerade"}
 # Described by the API, and in none of its answers: a default, or a step that passes within seconds.
 UNSAID = {
     "ports.daemon: bird", "routers.near: False", "routers.outside: none", "routers.publish.protocol: tcp", "bridges.novaMetadata: False",
-    "zones.encrypt: False", "zones.encryption: off", "zones.encryption: accepting", "zones.encryption: sending"}
+    "zones.encrypt: False", "zones.encryption: off", "zones.encryption: accepting", "zones.encryption: sending",
+    "pools.locality: any", "pools.members.leaving: False", "vip-objects.announce: False", "vip-objects.publish: False",
+    "kubernetes-clusters.kubernetes.retired: False"}
 # Lists of the API that are not about stored data.
 NOT_STORED = (
     "/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces", "/v1/capture", "/v1/leases",
     "/v1/map", "/v1/observe", "/v1/overview", "/v1/port-status", "/v1/reach", "/v1/routes", "/v1/rule-counts", "/v1/search",
-    "/v1/session", "/v1/traffic", "/v1/vips", "/v1/workloads")
+    "/v1/session", "/v1/traffic", "/v1/vips", "/v1/workloads", "/v1/published", "/v1/history/latest")
 # Joins a group of each family and stays in it.
 JOIN = """
 import socket, struct, time
@@ -190,6 +193,29 @@ def connect_machines(c):
     assert status == 200 and not answer["refused"], answer
 
 
+def own_objects(c):
+    """Stores more fields that only the API has: owners and origins, a guest NIC, host routes, and a renamed port's original name."""
+    # Nodes delete the port of a guest whose host runs no node, unless the guest is migrating.
+    migrating = {
+        "host": "h1", "interface": "sv2", "next": {"host": "h2", "interface": "sv2"},
+        "guest": {"id": "incus 1", "name": "vm", "host": "h1", "interface": "veth1", "deletedAt": 1790000000}}
+    objects = {
+        "address-groups/plain/owned": {}, "port-groups/plain/group": {}, "security-groups/plain/owned": {}, "chains/plain/owned": {},
+        "pools/plain/owned": {}, "bridges/plain/owned": {}, "routers/plain/gw": {},
+        "ports/plain/owned/host": {"hostRoutes": ["10.97.0.0/16", "fd97::/64"]}, "ports/plain/guests/vm": migrating,
+        "mirrors/plain/owned": {"from": ["owned"], "to": "gre 203.0.113.9 key 78"},
+        "vip-objects/plain/owned": {"router": "gw", "addresses": ["10.97.0.10"], "port": 80, "pool": "owned"},
+        # The kubeconfig file doesn't exist, so the controller changes nothing.
+        "kubernetes-clusters/plain/default": {
+            "kubernetes": {"kubeconfig": "/etc/selvage/plain.conf", "bridge": "owned", "serviceNetworks": ["10.97.0.0/16"]}}}
+    for path, fields in objects.items():
+        answer = c.request("n1", "PUT", f"/v1/{path}", {**fields, "owner": "fixture", "origin": "service:default/web"})
+        assert answer[0] == 201, (path, answer)
+    c.ask("n1", "rename", "port", "acme/metered/vm", "renamed")
+    answer = c.request("n1", "PUT", "/v1/protections/home/default", {"protected": False})
+    assert answer[0] == 201, answer
+
+
 def use_credentials(c):
     """Stores client certificates, a revocation, the last use of a key, and an expectation that a tenant wrote."""
     for name, role in ("alice", "operator"), ("revoked", "tenant:acme"):
@@ -216,8 +242,8 @@ def history(c):
     """Has the cluster agree on whatever nodes and operators can ask for."""
     c.run("cluster", "init", *c.place("n1"), "--cluster", "fixture", "--certificate-seconds", TEN_YEARS)
     start(c, "n1", "--certificate-seconds", TEN_YEARS)
-    for name in ("n2", "n3"):
-        c.join(name, "n1")
+    c.join("n2", "n1", "--uses", "3")
+    c.join("n3", "n1")
     wait_for(lambda: list(c.roles("n1").values()) == ["voter"] * 3, 30, "three voters")
 
     def authorities():
@@ -233,6 +259,7 @@ def history(c):
     wait_for(lambda: secrets() == ["active"], 30, "a secret for flow state")
     c.ask("n1", "state", "rotate")
     connect_machines(c)
+    own_objects(c)
     # Objects that changed, and some that went.
     c.ask("n2", "unbind", "acme/web/vm1")
     c.ask("n2", "bind", "acme/web/vm1", "h1", "tap1")
@@ -377,7 +404,7 @@ def check_fields(api, directory):
         look(page["properties"]["items"], [answer["items"]], path.stem)
     rules = [rule for path, answer in lists.items() for item in answer["items"] for rule in item.get("rules", []) + item.get("nat", [])]
     matches = [rule.get("match", {}) for rule in rules]
-    names = CONDITIONS + [f"not{name[0].upper()}{name[1:]}" for name in CONDITIONS[:-3]] + ["inverted"]
+    names = CONDITIONS + [f"not{name[0].upper()}{name[1:]}" for name in CONDITIONS[:-4]] + ["inverted"]
     missing += [f"condition {name}" for name in names if not any(name in match for match in matches)]
     for name, values in CONDITION_VALUES.items():
         missing += [f"condition {name} {value}" for value in values - {value for match in matches for value in match.get(name, [])}]

@@ -7,7 +7,7 @@
 The list is read from the running program: commands, options, exit statuses, JSON output, HTTP routes with parameters and fields,
 metrics with labels, manifest keys. It has one fact a line, sorted. A `needs` line is an input that callers must give: a later
 release may drop such lines and never add any. Other lines are promises: a later release may add some and never drop any. Hidden
-commands and options are left out.
+commands and options are left out. The Helm chart's keys come from the release's commit for `write`, and from this tree for `check`.
 """
 import concurrent.futures
 import copy
@@ -32,7 +32,9 @@ sys.path.insert(0, str(here.parents[1] / "System/Cluster"))
 from cluster import Cluster, UnixConnection, wait_for  # noqa: E402
 from logs import keep_logs, lab_directory  # noqa: E402
 
-VERSIONS = [line.split()[0] for line in (here / "../../../RELEASES").read_text().splitlines() if line[:1].isdigit()]
+# The commit of each released version.
+VERSIONS = dict(line.split()[:2] for line in (here / "../../../RELEASES").read_text().splitlines() if line[:1].isdigit())
+CHART_VALUES = "Packaging/helm/selvage/values.yaml"
 # How long a lab is watched for fields that appear with time. `check` stops as soon as it has seen all of the list.
 WRITE_SECONDS, CHECK_SECONDS = 12, 120
 
@@ -43,8 +45,10 @@ KINDS += ["tenant-defaults", "expectations"]
 # Lines that come from `of_changes`, and fields of its output that are there only at times.
 OF_CHANGES = re.compile(
     "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|history|undo|confirm|use|cluster (renumber|init|join|recover|upgrade|promote|demote"
-    "|transfer|remove|keys delete|snapshot save|snapshot restore)) ")
+    "|transfer|remove|keys delete|snapshot save|snapshot restore)|create|set|add|remove|edit|rename|log-level|remote) ")
 TRANSIENT = ("gossip", "lastContactSeconds", "matchIndex", "replication", "problem", "wait.applied[]", "wait.lagging[]", "wait.unreachable[]")
+# A busy node leaves out the impact of an edit.
+TRANSIENT += ("impact",)
 
 REACTIONS = {
     "command": "scripts call it: bring it back, or keep the old name as an alias",
@@ -61,6 +65,7 @@ REACTIONS = {
     "metric": "dashboards and alerts query it: bring it back with its old name and type",
     "label": "dashboards and alerts select by it: bring the label back",
     "manifest": "manifests have it: accept the key or value again",
+    "chart": "Helm values files have it: accept the key again",
     "needs": "programs written for a release don't give it: make it optional",
 }
 
@@ -223,6 +228,17 @@ def metrics(text):
         yield from (f"label {family} {label}" for label in re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))
 
 
+# MARK: - The Helm chart
+
+def chart(text):
+    """Keys of values.yaml. Keys inside `resources` are Kubernetes' own."""
+    path = []
+    for indent, key in re.findall(r"^( *)(\w+):", text, re.MULTILINE):
+        path[len(indent) // 2:] = [key]
+        if "resources" not in path[:-1]:
+            yield f"chart {'.'.join(path)}"
+
+
 # MARK: - Manifests
 
 class Manifests:
@@ -241,6 +257,7 @@ class Manifests:
     NAMES = {
         "lab.machines": "acme/web/vm1", "lab.machines.*.vlans": "100", "lab.lans.*.stations.*.vlans": "100",
         "tenants.*.routers.*.floating": "203.0.113.9", "lab.outside.routers.*.links": "acme/gw/up", "hosts.*.zones": "default",
+        "lab.workloads": "acme/web/vm1", "lab.workloads.*.vlans": "100",
     }
     # Required keys beside the one under test, by the end of the path above: without them its value isn't checked.
     BESIDE = {
@@ -250,6 +267,9 @@ class Manifests:
         "vxlan": {"vni": "5", "vteps": "192.0.2.9"}, "monitor": {"type": "http"}, "members": {"address": "192.0.2.9"},
         "lab.machines.*": {"host": "h1"}, "outside.routers.*": {"as": "65001"}, "routes": {"to": "10.0.0.0/8"},
         "links": {"bridge": "acme/web"}, "portGroups": {"name": "g"}, "bridges.*.ports.*": {"trunk": "all"},
+        "lab.workloads.*": {"host": "h1"}, "healthCheck": {"type": "http"}, "serviceChain": {"through": "web/vm1"},
+        "vips.*": {"router": "gw", "address": "192.0.2.9", "port": "80", "pool": "www", "publish": "true"},
+        "kubernetes": {"serviceNetworks": "10.96.0.0/16"},
     }
     # Values that errors don't list, by the end of a key's path.
     UNLISTED = {"ports.*.trunk": ["all"], "ports.*.native": ["none"], "routes.to": ["default"], ".inverted": ["true", "false"]}
@@ -328,7 +348,8 @@ class Manifests:
     def walk(self, place=""):
         keys = self.known(place)
         errors = self.errors(place, self.ODD) if place else []
-        if keys is None and self.mapping in [reason for reason, _ in errors]:
+        # As in `holds`, for maps that also take a single name.
+        if keys is None and (self.mapping in [reason for reason, _ in errors] or self.known(place + ".*")):
             yield f"manifest {place}.*"
             yield from self.walk(place + ".*")
             return
@@ -595,6 +616,8 @@ class Lab:
         for kind in KINDS:
             yield from self.show(f"get {kind} -o json")
         yield from self.show("get port -o json", "paper/web/vm1")
+        leases = wait_for(lambda: json.loads(self.run("get", "leases", "-o", "json").stdout or "[]"), 30, "a lease")
+        yield from (f"output selvage get leases -o json {field}" for field in fields_of(leases))
         yield from self.show("cluster token -o json")
         yield from self.show("cluster token --list -o json")
         yield from self.show("cluster keys create -o json", "reader", "--days", "1")
@@ -615,9 +638,23 @@ class Lab:
         self.run("bind", "acme/web/spare", "h1", "spare", "--wait", "--wait-seconds", "1")
         self.run("unbind", "acme/web/spare", "--wait")
         yield from self.show("release -o json", "h1", "spare")
-        yield from self.show("state diff --json", "h1", "h1")
+        # A host differs from itself only if a row changes between the two reads.
+        yield from (line for line in self.show("state diff --json", "h1", "h1") if not re.search(r"only\w+\[\]", line))
         yield from events_of(self.get("h1", "/v1/watch?revision=1&seconds=0"))
         yield from self.events()
+
+    def services(self):
+        """Output about the objects of services.yaml. Only h1 is asked, because h3 is partitioned."""
+        def ask(*arguments):
+            command = [self.binary, *arguments, "-o", "json", "--socket", self.socket("h1")]
+            # Repeated while h1 and h2 elect a leader.
+            return wait_for(lambda: (done := subprocess.run(command, capture_output=True, timeout=60)).returncode == 0 and done.stdout,
+                            60, " ".join(arguments), pause=0.5)
+
+        ask("apply", str(here / "services.yaml"))
+        for kind in "protections vip-objects kubernetes-clusters bridges routers ports pools workloads routes vips published".split():
+            yield from (f"output selvage get {kind} -o json {field}" for field in fields_of(json.loads(ask("get", kind, "--tenant", "home"))))
+        yield from (f"output selvage find -o json {field}" for field in fields_of(json.loads(ask("find", "home/web/vm"))))
 
     def state(self):
         """Output that depends on time and traffic."""
@@ -698,7 +735,7 @@ def of_lab(binary, directory, released):
         lab.partition()
         wanted = {line for line in released if re.match(r"output|metric|label|answer GET /v1/node/|exit selvage cluster \w+ with", line)}
         wanted -= {line for line in released if re.match(r"answer GET /v1/node/\w+ (\d+ application|200 any)", line)}
-        wanted -= {line for line in released if OF_CHANGES.match(line)}
+        wanted -= {line for line in released if OF_CHANGES.match(line) or line.startswith(("output selvage get ", "output selvage find "))}
         described = {plain(line) for line in api(json.loads(lab.get("h1", "/v1/openapi.json")))}
         wanted = {line for line in wanted if not keeps(line, described)}
         end = time.monotonic() + (CHECK_SECONDS if released else WRITE_SECONDS)
@@ -708,6 +745,7 @@ def of_lab(binary, directory, released):
             facts.update(lab.state())
             if released and all(keeps(line, facts) for line in wanted):
                 break
+        facts.update(lab.services())
     finally:
         lab.down()
     return facts
@@ -759,6 +797,19 @@ def of_changes(binary, directory, _):
         server = ["--server", f"127.0.0.1:{cluster.ports['n1'][1]}", "--ca", f"{cluster.data('n1')}/authorities.pem", "--access-key", f"{work}/key"]
         chosen = subprocess.check_output([binary, "use", *server, "-o", "json"], env={**os.environ, "HOME": work, "XDG_CONFIG_HOME": work})
         facts.update(f"output selvage use -o json {field}" for field in fields_of(json.loads(chosen)))
+        for name, *more in ("remote add", "ci", *server), ("remote list",), ("remote remove", "ci"):
+            text = subprocess.check_output([binary, *name.split(), *more, "-o", "json"], env={**os.environ, "HOME": work, "XDG_CONFIG_HOME": work})
+            facts.update(f"output selvage {name} -o json {field}" for field in fields_of(json.loads(text)))
+        show("create", "pool", "far/www")
+        show("set", "pool", "far/www", "persistence=60")
+        show("add", "pool", "far/www", "members", "10.0.1.11")
+        show("remove", "pool", "far/www", "members", "10.0.1.11")
+        edit = [binary, "edit", "pool", "far/www", "-o", "json", "--socket", cluster.socket("n1")]
+        text = subprocess.check_output(edit, env={**os.environ, "VISUAL": "sed -i s/60/90/"}, stdin=subprocess.DEVNULL)
+        facts.update(f"output selvage edit -o json {field}" for field in fields_of(json.loads(text)) if not field.startswith(TRANSIENT))
+        show("rename", "pool", "far/www", "web")
+        levels = json.loads(cluster.ask("n1", "log-level", "-o", "json"))
+        facts.update(f"output selvage log-level -o json {field}" for field in fields_of(levels["n1"], "*"))
         show("cluster snapshot save", saved)
         show("cluster upgrade", "--yes")
         show("cluster join", cluster.ask("n1", "cluster", "token", "--role", "learner"), *place("n2"), node=None)
@@ -837,6 +888,7 @@ def unasked(facts):
 def write(binary):
     facts = gather(binary)
     version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout.strip()
+    facts.update(chart(subprocess.check_output(["git", "show", f"{VERSIONS[version]}:{CHART_VALUES}"], cwd=here, text=True)))
     print(f"# The interface of Selvage {version}, printed by `surface.py write`. Later releases keep it: `surface.py check`.")
     print("\n".join(sorted(facts)))
     for command in unasked(facts):
@@ -853,6 +905,7 @@ def check(binary):
     releases = [listed(version) for version in VERSIONS]
     released = set().union(*releases)
     facts = {plain(line) for line in gather(binary, released)}
+    facts.update(chart((here.parents[2] / CHART_VALUES).read_text()))
     promises = {line for line in released if not line.startswith("needs ")}
     broken = [(line, "gone") for line in promises if not keeps(line, facts)]
     demands = [line for line in facts if line.startswith("needs ")]
