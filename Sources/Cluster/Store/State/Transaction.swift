@@ -21,6 +21,8 @@ package struct Transaction: Sendable, Equatable {
     static let formatOfVersion3: UInt8 = 4
     /// The format of version 0.4.0.
     private static let formatOfVersion4: UInt8 = 9
+    /// The format of version 0.5.0.
+    private static let formatOfVersion5: UInt8 = 14
     /// The first format with flow state keys.
     package static let stateKeysFormat: UInt8 = 2
     /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
@@ -34,6 +36,7 @@ package struct Transaction: Sendable, Equatable {
         case (0, ..<3): return baseFormat
         case (0, 3): return formatOfVersion3
         case (0, 4): return formatOfVersion4
+        case (0, 5): return formatOfVersion5
         default: return format
         }
     }
